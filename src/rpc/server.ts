@@ -175,14 +175,18 @@ function isCall(headers: Headers): boolean {
   return headers.get(':method') === 'POST' && GRPC_CONTENT.test(headers.get('content-type') ?? '')
 }
 
-function answerInWords(stream: Http2Stream, request: Headers, code: number, words: string): void {
+/**
+ * Answers at once, but ends the stream only after the request. An earlier end resets the stream, so what the client sees would
+ * depend on whether its body came in one packet with its headers.
+ */
+function answerInWords(stream: Http2Stream, request: Headers, code: number, words: string): StreamListener {
   const headers = encodeHeaders([
     [':status', String(code)],
     ['content-type', 'text/plain; charset=utf-8'],
   ])
   stream.headers(headers, request.get(':method') === 'HEAD')
   stream.data(Buffer.from(`${words}\n`), NO_BYTES)
-  stream.end()
+  return { headers() {}, data() {}, ended: () => stream.end(), closed() {} }
 }
 
 const NO_BYTES = new Uint8Array(0)
@@ -297,19 +301,21 @@ class ClientConnection implements AcceptedConnection {
     const { pages } = this.#options
     const { refusal } = this.#arrival
     const path = headers.get(':path')!
-    if (this.#backlog.isFull) stream.reset(ErrorCode.EnhanceYourCalm)
-    else if (headers.isCut) answerInWords(stream, headers, 431, 'The headers of the request are too large.')
-    else if (refusal !== undefined) {
-      this.drain()
-      answerInWords(stream, headers, 403, refusal)
-    } else if (pages === undefined || this.#unary.has(path) || this.#streams.has(path)) {
-      answerInWords(stream, headers, 415, `${pages === undefined ? 'This port' : path} speaks gRPC only.`)
-    } else {
-      const exchange = new PlainExchange(stream, headers, this.#backlog)
-      pages.emit('request', exchange.request, exchange.response)
-      return exchange
+    if (this.#backlog.isFull) {
+      stream.reset(ErrorCode.EnhanceYourCalm)
+      return undefined
     }
-    return undefined
+    if (headers.isCut) return answerInWords(stream, headers, 431, 'The headers of the request are too large.')
+    if (refusal !== undefined) {
+      this.drain()
+      return answerInWords(stream, headers, 403, refusal)
+    }
+    if (pages === undefined) return answerInWords(stream, headers, 415, 'This port speaks gRPC only.')
+    if (this.#unary.has(path) || this.#streams.has(path))
+      return answerInWords(stream, headers, 415, `${path} speaks gRPC only.`)
+    const exchange = new PlainExchange(stream, headers, this.#backlog)
+    pages.emit('request', exchange.request, exchange.response)
+    return exchange
   }
 
   #contextOf(

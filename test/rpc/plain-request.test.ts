@@ -143,6 +143,15 @@ describe('requests by HTTP/2 that are not gRPC', () => {
     assert.equal(Buffer.concat((await beside.toArray()) as Buffer[]).toString(), 'well')
   })
 
+  it('are read to their end, also if they were refused before their body came', async () => {
+    const stream = session.request({ ':method': 'POST', ':path': kvMethods.Put.path, 'content-length': 1 })
+    const closed = new Promise((resolve) => stream.on('error', () => {}).on('close', resolve))
+    await once(stream, 'data')
+    stream.end('longer than it was said to be')
+    await closed
+    assert.equal(stream.rstCode, constants.NGHTTP2_PROTOCOL_ERROR)
+  })
+
   it('get no answer from a method of gRPC', async () => {
     const asked = { ':method': 'POST', ':path': kvMethods.Put.path, 'content-type': 'application/json' }
     const { status, body } = await askByHttp2(session, asked, '{}')
