@@ -1,0 +1,156 @@
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { after, before, describe, it } from 'node:test'
+import { BalsaClient } from '../../src/index.ts'
+import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
+
+const INVALID = { code: 'INVALID_ARGUMENT' }
+
+let node: LiveNode
+let client: BalsaClient
+
+function textOf(bytes: Uint8Array): string {
+  return Buffer.from(bytes).toString()
+}
+
+async function keysOf(items: AsyncIterable<Uint8Array | { key: Uint8Array }>): Promise<string[]> {
+  const keys: string[] = []
+  for await (const item of items) keys.push(textOf('key' in item ? item.key : item))
+  return keys
+}
+
+describe('a client of a live node', () => {
+  before(async () => {
+    node = await startLiveNode()
+    await allFeatures([node])
+    client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 60_000 })
+  })
+
+  after(async () => {
+    await client.close()
+    await node.stop()
+  })
+
+  describe('in a namespace', () => {
+    it('adds the prefix to keys, and removes it from results', async () => {
+      const team = client.namespace('équipe/').namespace(Buffer.from('red/'))
+      await team.putMany([['a', '1']])
+      assert.equal((await client.get('équipe/red/a'))?.text(), '1')
+      await team.update('a', (entry) => `${entry?.keyText}!`)
+      const entries = [
+        await team.get('a'),
+        ...(await team.getMany(['a'])),
+        ...(await team.read(['a'])).entries,
+        (await team.cas('a', { absent: true }, '')).current,
+        (await team.put('a', 'a!', { previous: true })).previous,
+        (await team.delete('a', { previous: true })).previous,
+      ]
+      for (const entry of entries) assert.deepEqual([entry?.keyText, entry?.text()], ['a', 'a!'])
+      assert.deepEqual(await keysOf(team.history('a', { pageSize: 1 })), ['a', 'a', 'a', 'a'])
+    })
+
+    it('keeps every range within it', async () => {
+      const neighbours = ['r.', 'r/', 'r0']
+      await client.putMany([...neighbours, 'r/a', 'r/b/1', 'r/b/2'].map((key) => [key, '']))
+      const inner = client.namespace('r/')
+      for (const range of [{}, { prefix: '' }, { from: '' }, { to: 'c' }, { from: 'a' }]) {
+        assert.deepEqual(await keysOf(inner.scan(range, { pageSize: 1 })), ['a', 'b/1', 'b/2'])
+        assert.deepEqual(await keysOf(inner.keys(range, { pageSize: 2, reverse: true })), ['b/2', 'b/1', 'a'])
+      }
+      for (const range of [{ to: '' }, { prefix: Uint8Array.of(255) }])
+        assert.equal(await inner.count(range), 0)
+      assert.deepEqual(await keysOf(inner.list('', { pageSize: 1 })), ['a', 'b/'])
+      assert.deepEqual(await keysOf(inner.list('b/')), ['b/1', 'b/2'])
+      await inner.deleteRange({ prefix: '' })
+      assert.deepEqual(await keysOf(client.keys({ prefix: 'r' })), neighbours)
+    })
+
+    it('translates all parts of a transaction', async () => {
+      await client.putMany(['t/a', 't/b'].map((key) => [key, '1']))
+      const done = await client.namespace('t/').transaction({
+        if: [{ key: 'a', value: '1' }],
+        then: [
+          { put: 'a', value: '2', previous: true },
+          { delete: 'b', previous: true },
+          { scan: {} },
+          { transaction: { then: [{ get: 'a' }] } },
+        ],
+      })
+      assert.ok(done.succeeded)
+      const [put, deleted, scan, nested] = done.results
+      const entries = [put.previous, ...deleted.previous!, ...scan.entries, nested.results[0].entry]
+      assert.deepEqual(
+        entries.map((entry) => entry?.keyText),
+        ['a', 'b', 'a', 'a'],
+      )
+    })
+
+    it('gives each watch and mirror of the same keys its own names', async () => {
+      const inner = client.namespace('w/')
+      await inner.put('a', '1')
+      const watches = [
+        inner.watch({ key: 'a' }, { previous: true }),
+        client.watch({ key: 'w/a' }, { previous: true }),
+      ]
+      await Promise.all(watches.map(({ begun }) => begun))
+      const mirror = await inner.mirror({})
+      assert.deepEqual([...mirror.keys()], ['a'])
+      await Promise.all([once(mirror, 'change'), inner.delete('a')])
+      assert.equal(mirror.size, 0)
+      mirror.close()
+      const seen = []
+      for (const watch of watches)
+        for await (const { key, previous } of watch) {
+          seen.push(textOf(key), previous?.keyText)
+          break
+        }
+      assert.deepEqual(seen, ['a', 'a', 'w/a', 'w/a'])
+    })
+
+    it('has its own locks and elections', async () => {
+      const [one, other] = [client.namespace('one/'), client.namespace('other/')]
+      await using lock = await one.lock('job', { ttlMs: 600_000 })
+      await using leader = await other.elect('job', { ttlMs: 600_000, value: 'me' })
+      await assert.rejects(client.lock('one/job', { waitMs: 0 }), { code: 'LOCKED' })
+      assert.equal((await other.leaderOf('job'))?.keyText, leader.key)
+      await Promise.all([once(lock.signal, 'abort'), one.delete(lock.key)])
+    })
+
+    it('refuses an empty prefix or key, and a key that is too long with the prefix', async () => {
+      for (const prefix of ['', undefined, 7])
+        assert.throws(() => client.namespace(prefix as never), /the prefix of a namespace/)
+      await assert.rejects(client.namespace('a').put('', ''), INVALID)
+      await assert.rejects(client.namespace('a').put('k'.repeat(65_536), ''), /this one has 65537/)
+    })
+  })
+
+  it('works through a proxy object, and closes with its namespace', async () => {
+    const proxy = new Proxy(new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 60_000 }), {})
+    const inner = new Proxy(proxy.namespace('p/'), {})
+    await inner.update('a', () => '1')
+    assert.deepEqual(await keysOf(proxy.scan({ prefix: 'p/' })), ['p/a'])
+    assert.equal((await proxy.members()).length, 1)
+    await inner.close()
+    await assert.rejects(proxy.get('a'), { code: 'ABORTED' })
+  })
+
+  describe('with JSON', () => {
+    it('takes it wherever it takes a value', async () => {
+      await client.put('json', { json: 'text' })
+      assert.ok((await client.cas('json', { value: '"text"' }, { json: null })).succeeded)
+      assert.ok((await client.cas('json', { value: { json: null } }, '')).succeeded)
+      await client.putMany([['json', { json: 0 }]])
+      await client.transaction({
+        if: [{ key: 'json', value: { json: 0 } }],
+        then: [{ put: 'json', value: { json: [1] } }],
+      })
+      await client.update('json', (entry) => ({ json: { was: entry?.json() } }))
+      assert.equal((await client.get('json'))?.text(), '{"was":[1]}')
+    })
+
+    it('refuses data that would be lost', async () => {
+      for (const value of [{ json: undefined }, { json: 1n }, { json: 1, more: 2 }, { a: 1 }])
+        await assert.rejects(client.put('json', value as never), INVALID)
+    })
+  })
+})
