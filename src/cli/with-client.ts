@@ -1,7 +1,9 @@
 import type { Command } from 'commander'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { BalsaError, OutcomeUnknownError, UnavailableError, InvalidArgumentError } from '../errors.ts'
-import { type CliClient, type Invocation, write } from './context.ts'
+import { accessAdvice } from './access-advice.ts'
+import { type CliClient, draw, type Invocation, write } from './context.ts'
+import { escapeField } from './escape.ts'
 import { endpointsWarning, globalOptions, type GlobalOptions } from './global-options.ts'
 import type { ClusterStatus } from '../client/status.ts'
 
@@ -64,9 +66,16 @@ export async function printResult(call: Call, result: unknown, words: string): P
   await write(call.invocation.context.stdout, `${text}\n`)
 }
 
+/** Like `printResult`, for a table with colours. All text of others in it must have gone through `Colours`. */
+export async function printTable(call: Call, result: unknown, table: string): Promise<void> {
+  if (call.options.json) await printResult(call, result, '')
+  else await draw(call.invocation.context.stdout, `${table}\n`)
+}
+
 /** Explains on standard error why the exit code is not 0. With `--json`, the result on standard output says it. */
 export async function printMiss(call: Call, words: string): Promise<void> {
-  if (!call.options.json) await write(call.invocation.context.stderr, `balsa: ${words}\n`)
+  const { stderr } = call.invocation.context
+  if (!call.options.json) await write(stderr, `balsa: ${escapeField(words, stderr)}\n`)
 }
 
 /**
@@ -94,7 +103,8 @@ async function missingMajority(client: CliClient, signal: AbortSignal): Promise<
     await sleep(SECOND_LOOK_MS, undefined, { signal })
     return problemOf(await client.status({ timeoutMs: LOOK_MS }))
   } catch (error) {
-    if (error instanceof InvalidArgumentError) return error.message
+    // The user has not asked for the status.
+    if (error instanceof InvalidArgumentError) return error.message.replace(/^status: /, '')
     // The watch was ended, or the check failed. Then the call itself will report the problem.
     return undefined
   }
@@ -111,6 +121,9 @@ function problemOf({ nodes }: ClusterStatus): string | undefined {
   // Only the answer tells who is behind a single address.
   if (nodes.length === 1 && nodes[0]!.id === '')
     return nodes[0]!.health.replace(/^unreachable: /, 'no node answers: ')
-  if (answering === 0) return `no node answers: ${names.join(', ')}`
-  return `${answering} of ${nodes.length} nodes answer, ${needed} are needed; silent: ${names.join(', ')}`
+  // A node that runs, but with which TLS fails, says more than those that are down.
+  const refused = silent.find(({ health }) => accessAdvice(health) !== undefined)
+  const cause = refused?.health.replace(/^unreachable:/, ';') ?? ''
+  if (answering === 0) return `no node answers: ${names.join(', ')}${cause}`
+  return `${answering} of ${nodes.length} nodes answer, ${needed} are needed; silent: ${names.join(', ')}${cause}`
 }

@@ -13,7 +13,7 @@ import { fakeWorld, type FakeMethods } from './support/fake-context.ts'
 /** Five nodes, of which the first ones answer. */
 function status(answering: number): ClusterStatus {
   const nodes = [1, 2, 3, 4, 5].map(
-    (n) => ({ id: `n${n}`, clientAddress: `h${n}:1`, reachable: n <= answering }) as NodeStatus,
+    (n) => ({ id: `n${n}`, clientAddress: `h${n}:1`, reachable: n <= answering, health: '' }) as NodeStatus,
   )
   return { leader: null, term: 7, nodes }
 }

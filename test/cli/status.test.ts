@@ -71,7 +71,7 @@ const told = (status: ClusterStatus) => ({ methods: { status: () => Promise.reso
 describe('balsa status', () => {
   it('shows a row for every node and marks the leader', async () => {
     const world = fakeWorld(told(led))
-    assert.equal(await world.run('status'), 0)
+    assert.equal(await world.run('status', '--wide'), 0)
     const lines = world.stdout.text.split('\n')
     const rows = lines.filter((line) => /n\d/.test(line) && line.includes('│'))
     const cells = rows.map((row) =>
@@ -81,16 +81,16 @@ describe('balsa status', () => {
         .slice(1, -1),
     )
     assert.deepEqual(cells, [
-      ['', 'n1', 'follower', '4', '120', '119', '121', '77', '127.0.0.1:7001', 'serving'],
-      ['*', 'n2', 'leader', '4', '120', '119', '121', '77', '127.0.0.1:7002', 'serving'],
-      ['', 'n3', '-', '-', '-', '-', '-', '-', '127.0.0.1:7003', 'unreachable'],
+      ['', 'n1', 'follower', '4', '120', '119', '121', '77', '127.0.0.1:7001', 'serving', '1.2.3'],
+      ['*', 'n2', 'leader', '4', '120', '119', '121', '77', '127.0.0.1:7002', 'serving', '1.2.3'],
+      ['', 'n3', '-', '-', '-', '-', '-', '-', '127.0.0.1:7003', 'unreachable', '-'],
     ])
     assert.match(world.stdout.text, /n2 leads in term 4; 2 of 3 nodes answer\.\n$/)
   })
 
   it('shows with --disk what the data takes, and what is left', async () => {
     const world = fakeWorld(told(led))
-    assert.equal(await world.run('status', '--disk'), 0)
+    assert.equal(await world.run('status', '--disk', '--wide'), 0)
     const rows = world.stdout.text.split('\n').filter((line) => /n\d/.test(line) && line.includes('│'))
     const cells = rows.map((row) =>
       row
@@ -105,6 +105,53 @@ describe('balsa status', () => {
       ['n2', ...data, '-', '-', '-', ...rest, 'low: no writes'],
       ['n3', ...Array.from({ length: 11 }, () => '-'), 'unreachable'],
     ])
+  })
+
+  it('fits 80 columns, and says below the table what is wrong and what to do', async () => {
+    const cure = '`balsa recover --data DIR --rebuild --yes`'
+    const large = {
+      lastApplied: 123_456_789_012,
+      clientAddress: 'balsa-0.balsa.production.svc.cluster.local:7001',
+    }
+    const nodes = [
+      {
+        ...node('balsa-0', 'preCandidate', 1),
+        ...large,
+        health: `its state differs from that of the others: stop it, and run ${cure}`,
+      },
+      { ...node('n2', 'leader', 7002), health: 'low on disk space, 3 MiB left: no writes', version: '1.3.0' },
+      lost('n3', '127.0.0.1:7003'),
+    ]
+    const world = fakeWorld(told({ ...led, nodes }))
+    await world.run('status')
+    await world.run('status', '--disk')
+    const { text } = world.stdout
+    assert.deepEqual(
+      text.split('\n').filter((line) => line.length > 80),
+      [],
+    )
+    assert.match(text, /123456789012 .*│ alarm .*│ disk low .*│ unreachable .*┘\nbalsa-0: its state differs/s)
+    for (const part of [
+      cure,
+      'n3: unreachable: connection refused',
+      'start it again',
+      'Free space',
+      '199 B',
+      '1.00 TiB',
+    ])
+      assert.ok(text.includes(part), part)
+  })
+
+  it('shows versions only while they differ', async () => {
+    const same = fakeWorld(told(led))
+    await same.run('status')
+    assert.doesNotMatch(same.stdout.text, /version/)
+    const mixed = fakeWorld(
+      told({ ...led, nodes: led.nodes.with(0, { ...led.nodes[0]!, version: '1.3.0' }) }),
+    )
+    await mixed.run('status')
+    assert.match(mixed.stdout.text, /│ n1 .*7001 .*│ 1\.3\.0 .*\n.*\n.*│ n2 .*│ 1\.2\.3 /)
+    assert.match(mixed.stdout.text, /different versions \(1\.3\.0, 1\.2\.3\)\. The feature level is 1/)
   })
 
   it('exits with 3 where there is no leader, in words and as JSON', async () => {

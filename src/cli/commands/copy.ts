@@ -2,19 +2,13 @@ import type { Writable } from 'node:stream'
 import type { Command } from 'commander'
 import { write, type Invocation, type CliClient } from '../context.ts'
 import { TextArgument } from '../command-line.ts'
+import { escapeField } from '../escape.ts'
 import { ExitCode, UnfinishedError, AlreadyExistsError, UsageError } from '../failure.ts'
 import { callOptions } from '../global-options.ts'
 import { printMiss, printResult, withClient, type Call } from '../with-client.ts'
 import { showProgress } from '../progress.ts'
 import { interruptible } from '../signals.ts'
-import {
-  addNotationOptions,
-  decode,
-  display,
-  type Notation,
-  type NotationFlags,
-  notationOf,
-} from '../values.ts'
+import { addNotationOptions, decode, display, type NotationFlags, notationOf } from '../values.ts'
 import { DEFAULT_LIMITS, type ReadOptions } from '../../client/arguments.ts'
 import type { Entry } from '../../client/results.ts'
 import { keyRange } from '../../client/scan.ts'
@@ -78,7 +72,8 @@ function addRelocation(command: Command, invocation: Invocation, words: Words): 
     .option('--overwrite', 'replace keys that have the new names')
   addNotationOptions(command).action(async (from: string, to: string, flags: CopyFlags) => {
     const notation = notationOf(flags)
-    const renaming = new Renaming(decode(from, notation), decode(to, notation), notation)
+    const show = (key: Uint8Array) => escapeField(display(key, notation), invocation.context.stderr)
+    const renaming = new Renaming(decode(from, notation), decode(to, notation), show)
     const written: Tally = { ...NOTHING }
     try {
       await withClient(command, invocation, (call) =>
@@ -370,13 +365,14 @@ function textOf(key: Uint8Array): string {
 class Renaming {
   readonly from: Uint8Array
   readonly to: Uint8Array
-  readonly #notation: Notation
+  /** Writes a key for a message. */
+  readonly show: (key: Uint8Array) => string
 
   /** @throws UsageError if a new name would be renamed again, or if a prefix is empty */
-  constructor(from: Uint8Array, to: Uint8Array, notation: Notation) {
+  constructor(from: Uint8Array, to: Uint8Array, show: (key: Uint8Array) => string) {
     this.from = from
     this.to = to
-    this.#notation = notation
+    this.show = show
     // Such as `balsa move "$A" "$B"` in a script where one of them is not set.
     if (from.length === 0 || to.length === 0) throw new UsageError('FROM and TO must not be empty')
     if (Buffer.compare(from, to) === 0) throw new UsageError('FROM and TO are the same')
@@ -402,11 +398,6 @@ class Renaming {
         `the new name of ${this.show(key)} would begin with ${this.show(this.from)} again: go by a third prefix`,
       )
     return name
-  }
-
-  /** A key as messages show it. */
-  show(key: Uint8Array): string {
-    return display(key, this.#notation)
   }
 }
 

@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
 import { print, type Invocation } from '../context.ts'
+import { escapeField } from '../escape.ts'
 import { ExitCode } from '../failure.ts'
 import { callOptions } from '../global-options.ts'
 import { addNotationOptions, decode, encode, notationOf, type NotationFlags } from '../values.ts'
@@ -17,7 +18,10 @@ export function addList(program: Command, invocation: Invocation): void {
       const { stdout } = invocation.context
       for await (const { key, isFolder } of client.list(decode(prefix, notation), callOptions(options))) {
         const shown = encode(key, notation)
-        await print(stdout, options.json ? `${JSON.stringify({ key: shown, isFolder })}\n` : `${shown}\n`)
+        await print(
+          stdout,
+          options.json ? `${JSON.stringify({ key: shown, isFolder })}\n` : `${escapeField(shown, stdout)}\n`,
+        )
       }
       return ExitCode.Ok
     })

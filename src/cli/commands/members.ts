@@ -3,8 +3,8 @@ import type { ChangeOptions, Member, MemberChange } from '../../client/members.t
 import { UnavailableError } from '../../errors.ts'
 import type { Invocation } from '../context.ts'
 import { ExitCode } from '../failure.ts'
-import { printMiss, printResult, withClient, type Call } from '../with-client.ts'
-import { colours, drawTable, type Colours } from '../terminal.ts'
+import { printMiss, printTable, withClient, type Call } from '../with-client.ts'
+import { type Cell, colours, drawTable, type Colours } from '../terminal.ts'
 
 /** The interval at which a learner is offered for promotion, in milliseconds. */
 const RETRY_MS = 500
@@ -99,7 +99,7 @@ async function promoted(call: Call, id: string, { timeoutMs }: ChangeOptions): P
 }
 
 async function show(call: Call, members: readonly Member[]): Promise<number> {
-  await printResult(call, members, membersTable(members, colours(call.invocation.context)))
+  await printTable(call, members, membersTable(members, colours(call.invocation.context)))
   return ExitCode.Ok
 }
 
@@ -109,13 +109,13 @@ function membersTable(members: readonly Member[], paint: Colours): string {
   const rows = members.map((member) => {
     const { id, clientAddress, peerAddress, voter, leader } = member
     const role = leader ? 'leader' : voter ? 'voter' : 'learner'
-    return [id, role, clientAddress || '?', peerAddress || '?', stateOf(member, paint)]
+    return [id, role, clientAddress || '?', peerAddress || '?', stateOf(member)]
   })
   return drawTable(head, rows, paint)
 }
 
-function stateOf({ connected, entriesBehind }: Member, paint: Colours): string {
-  if (!connected) return paint.bad('not connected')
-  if (entriesBehind === 0) return paint.good('up to date')
+function stateOf({ connected, entriesBehind }: Member): Cell {
+  if (!connected) return { text: 'not connected', colour: 'bad' }
+  if (entriesBehind === 0) return { text: 'up to date', colour: 'good' }
   return entriesBehind === 1 ? '1 entry behind' : `${entriesBehind} entries behind`
 }

@@ -4,8 +4,8 @@ import type { Range } from '../../client/scan.ts'
 import { type Invocation, write } from '../context.ts'
 import { durationOption } from '../option-values.ts'
 import { ExitCode, UsageError } from '../failure.ts'
-import { type Call, printResult, withClient } from '../with-client.ts'
-import { drawTable } from '../terminal.ts'
+import { type Call, printResult, printTable, withClient } from '../with-client.ts'
+import { colours, drawTable } from '../terminal.ts'
 import { readText } from '../text-input.ts'
 import { decode } from '../values.ts'
 
@@ -34,7 +34,7 @@ export function addUser(program: Command, invocation: Invocation): void {
   const user = program.command('user').description('show the users, or change them')
   listing(user, invocation, ({ enabled, users }) => {
     const rows = users.map(({ name, roles }) => [name, roles.join(', ')])
-    return `${drawTable(['user', 'roles'], rows)}\n${enabled ? 'Rights are checked.' : 'Rights are not checked: see `balsa auth enable`.'}`
+    return `${drawTable(['user', 'roles'], rows, colours(invocation.context))}\n${enabled ? 'Rights are checked.' : 'Rights are not checked: see `balsa auth enable`.'}`
   })
   const passwordHelp = 'the password; "-" reads it from standard input'
   changing(
@@ -91,7 +91,7 @@ export function addRole(program: Command, invocation: Invocation): void {
         ? [[name, 'nothing', '']]
         : permissions.map((each) => [name, wayOf(each), keysOf(each)]),
     )
-    return drawTable(['role', 'may', 'keys'], rows)
+    return drawTable(['role', 'may', 'keys'], rows, colours(invocation.context))
   })
   for (const [name, action, description] of [
     ['add', 'addRole', 'add a role that allows nothing yet'],
@@ -164,7 +164,7 @@ function listing(command: Command, invocation: Invocation, inWords: (rights: Rig
       name,
       permissions: permissions.map((each) => ({ may: wayOf(each), keys: keysOf(each) })),
     }))
-    await printResult(call, { ...rights, roles }, inWords(rights))
+    await printTable(call, { ...rights, roles }, inWords(rights))
     return ExitCode.Ok
   }
   command.action(() => withClient(command, invocation, show))

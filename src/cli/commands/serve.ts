@@ -10,6 +10,7 @@ import { parseJson } from '../../json.ts'
 import type { RunningNode } from '../../server/node.ts'
 import { TextError } from '../../text.ts'
 import type { CliContext, Invocation } from '../context.ts'
+import { escapeText } from '../escape.ts'
 import { Joining } from '../joining.ts'
 import { stopSignal } from '../signals.ts'
 import { readText } from '../text-input.ts'
@@ -67,7 +68,9 @@ async function serve(
   const { env, heapBytes } = context
   const { config, warnings } = resolveConfig({ flags, env, file, heapBytes })
   // Logs to the stream, not to the descriptor: the stream is flushed before the process ends.
-  const logger = pino({ level: config.logLevel, base: { node: config.id } }, context.stdout)
+  // JSON escapes only some of the control characters.
+  const hooks = { streamWrite: (line: string) => escapeText(line, context.stdout) }
+  const logger = pino({ level: config.logLevel, base: { node: config.id }, hooks }, context.stdout)
   for (const warning of warnings) logger.warn(warning)
   const joining =
     config.join === undefined ? undefined : new Joining(config.join, config, logger, loginOf(env))

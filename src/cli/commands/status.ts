@@ -1,12 +1,16 @@
 import type { Command } from 'commander'
-import type { ClusterStatus, NodeDisk, NodeStatus } from '../../client/status.ts'
+import type { ClusterStatus, NodeStatus } from '../../client/status.ts'
+import { accessAdvice } from '../access-advice.ts'
 import type { Invocation } from '../context.ts'
-import { ExitCode } from '../failure.ts'
-import { colours, drawTable, type Colours } from '../terminal.ts'
-import { printResult, withClient } from '../with-client.ts'
+import { ENDPOINTS_ADVICE, ExitCode } from '../failure.ts'
+import { type Cell, colours, type Colours, drawTable, UNPAINTED, wrap } from '../terminal.ts'
+import { printTable, withClient } from '../with-client.ts'
 
 /** A node that does not answer within this time counts as unreachable. */
 const LONGEST_WAIT_MS = 2000
+
+/** The width of the output if no terminal tells its own. */
+const WIDTH = 80
 
 /** `balsa status`: shows a row for every node. Exits with 3 if there is no leader. */
 export function addStatus(program: Command, invocation: Invocation): void {
@@ -14,76 +18,126 @@ export function addStatus(program: Command, invocation: Invocation): void {
     .command('status')
     .description('show all nodes of the cluster; exits with 3 if there is no leader')
     .option('--disk', 'show the disk space that each node uses, and the free space')
-  command.action(async (options: { disk?: boolean }) => {
+    .option('--wide', 'show all columns in one table, and break no lines')
+  command.action(async ({ disk, wide }: { disk?: true; wide?: true }) => {
     await withClient(command, invocation, async (call) => {
       const timeoutMs = Math.min(call.options.timeoutMs, LONGEST_WAIT_MS)
       const status = await call.client.status({ timeoutMs })
-      const table = options.disk ? diskTable : statusTable
       const paint = colours(invocation.context)
-      const words = [table(status, paint), ...strays(status, paint)].join('\n')
-      await printResult(call, status, words)
+      const width = wide ? Infinity : invocation.context.stdout.columns || WIDTH
+      const tables = disk ? split(diskColumns(status), width) : [statusColumns(status, width)]
+      const lines = (notes: readonly string[], colour: keyof Colours) =>
+        notes.flatMap((note) => wrap(paint.plain(note), width)).map((line) => paint[colour](line))
+      const words = [
+        ...tables.map((columns) => tableOf(columns, paint)),
+        ...lines([...troubles(status), ...expiring(status), ...strays(status)], 'bad'),
+        ...lines([...cures(status), ...upgrade(status), ...fastWrites(status)], 'plain'),
+        ...lines([summary(status)], status.leader ? 'plain' : 'bad'),
+      ]
+      await printTable(call, status, words.join('\n'))
       return status.leader ? ExitCode.Ok : ExitCode.Unavailable
     })
   })
 }
 
-/** A line for each endpoint that leads to another cluster. */
-function strays({ strayEndpoints = [] }: ClusterStatus, paint: Colours): string[] {
-  return strayEndpoints.map(({ endpoint, nodeId, clusterName }) =>
-    paint.bad(`${endpoint} leads to another cluster (${nodeId} of "${clusterName}"): correct the endpoints.`),
-  )
+/** A column of a table, with a cell for each node. */
+interface Column {
+  readonly title: string
+  readonly cells: readonly Cell[]
 }
 
-const DISK_HEAD = [
-  'node',
-  'log entries',
-  'log',
-  'state',
-  'live',
-  'history',
-  'reclaimable',
-  'checkpoint',
-  'age',
-  'compacted',
-  'free',
-  'of',
-  'space',
-]
+/** The columns whose cells stand at the left. All others have numbers. */
+const TEXTS: ReadonlySet<string> = new Set(['', 'node', 'role', 'address', 'health', 'version', 'space'])
 
-/** The disk usage of each node, as a table for people. */
-function diskTable(status: ClusterStatus, paint: Colours): string {
-  const rows = status.nodes.map((node) => diskRow(node, paint))
-  const numeric = new Set(DISK_HEAD.filter((title) => title !== 'node' && title !== 'space'))
-  return `${drawTable(DISK_HEAD, rows, paint, numeric)}\n${summary(status, paint)}`
+/** Makes a column for each title. What a node has not told is a dash. */
+function columnsOf(
+  nodes: readonly NodeStatus[],
+  titles: Record<string, (node: NodeStatus) => Cell | number | null>,
+): Column[] {
+  return Object.entries(titles).map(([title, cellOf]) => ({
+    title,
+    cells: nodes.map(cellOf).map((cell) => (typeof cell === 'number' ? `${cell}` : (cell ?? '-'))),
+  }))
 }
 
-function diskRow({ id, disk, ...node }: NodeStatus, paint: Colours): string[] {
-  if (disk === null) {
-    const state = node.reachable ? 'unknown' : 'unreachable'
-    return [id || '?', ...DISK_HEAD.slice(2).map(() => '-'), paint.bad(state)]
+function tableOf(columns: readonly Column[], paint: Colours): string {
+  const head = columns.map(({ title }) => title)
+  const rows = columns[0]!.cells.map((_, row) => columns.map(({ cells }) => cells[row]!))
+  return drawTable(head, rows, paint, new Set(head.filter((title) => !TEXTS.has(title))))
+}
+
+function fit(columns: readonly Column[], width: number): boolean {
+  return tableOf(columns, UNPAINTED).indexOf('\n') <= width
+}
+
+/** The role and health of each node, and as many other columns as fit, the most useful first. */
+function statusColumns(status: ClusterStatus, width: number): Column[] {
+  const all = columnsOf(status.nodes, {
+    '': ({ id }) => (id === status.leader ? { text: '*', colour: 'good' } : ''),
+    node: ({ id }) => id || '?',
+    role: ({ role }) => role,
+    term: ({ term }) => term,
+    commit: ({ commitIndex }) => commitIndex,
+    applied: ({ lastApplied }) => lastApplied,
+    last: ({ lastIndex }) => lastIndex,
+    revision: ({ revision }) => revision,
+    address: ({ clientAddress }) => clientAddress || null,
+    health: (node) => ({ text: conditionOf(node), colour: node.health === 'serving' ? 'good' : 'bad' }),
+    version: ({ version }) => version,
+  })
+  const only = (titles: readonly string[]) => all.filter(({ title }) => titles.includes(title))
+  const shown = ['', 'node', 'role', 'health']
+  const version = versionsOf(status).length > 1 || width === Infinity ? ['version'] : []
+  for (const title of ['applied', ...version, 'address', 'revision', 'term', 'commit', 'last'])
+    if (fit(only([...shown, title]), width)) shown.push(title)
+  return only(shown)
+}
+
+type Condition = 'serving' | 'unreachable' | 'no leader' | 'disk low' | 'alarm'
+
+/** A node's health in a word or two. The node itself tells it in a sentence. */
+function conditionOf({ reachable, health }: NodeStatus): Condition {
+  if (!reachable) return 'unreachable'
+  if (health === 'serving') return health
+  if (health.startsWith('no leader')) return 'no leader'
+  return health.startsWith('low on disk') ? 'disk low' : 'alarm'
+}
+
+function diskColumns({ nodes }: ClusterStatus): Column[] {
+  return columnsOf(nodes, {
+    node: ({ id }) => id || '?',
+    'log entries': ({ disk, firstIndex, lastIndex }) => disk && `${firstIndex}–${lastIndex}`,
+    log: ({ disk }) => bytes(disk?.logBytes),
+    state: ({ disk }) => bytes(disk?.stateBytes),
+    live: ({ disk }) => bytes(disk?.stateSpace?.liveBytes),
+    history: ({ disk }) => bytes(disk?.stateSpace?.historyBytes),
+    reclaimable: ({ disk }) => bytes(disk?.stateSpace?.reclaimableBytes),
+    checkpoint: ({ disk, checkpointIndex }) => disk && checkpointIndex,
+    age: ({ disk }) => disk && `${(disk.checkpointAgeMs / 1000).toFixed(1)} s`,
+    compacted: ({ disk, compactedRevision }) => disk && compactedRevision,
+    free: ({ disk }) => bytes(disk?.freeBytes),
+    of: ({ disk }) => bytes(disk?.totalBytes),
+    space: ({ disk, reachable }) => {
+      if (disk === null) return { text: reachable ? 'unknown' : 'unreachable', colour: 'bad' }
+      return disk.lowOnSpace ? { text: 'low: no writes', colour: 'bad' } : { text: 'enough', colour: 'good' }
+    },
+  })
+}
+
+/** Spreads columns over as many tables as it takes. Each repeats the first column. */
+function split([first, ...others]: readonly Column[], width: number): Column[][] {
+  const tables: Column[][] = []
+  for (const column of others) {
+    const last = tables.at(-1)
+    if (last !== undefined && fit([...last, column], width)) last.push(column)
+    else tables.push([first!, column])
   }
-  return [
-    id,
-    `${node.firstIndex}–${node.lastIndex}`,
-    bytes(disk.logBytes),
-    bytes(disk.stateBytes),
-    ...stateParts(disk),
-    `${node.checkpointIndex}`,
-    `${(disk.checkpointAgeMs / 1000).toFixed(1)} s`,
-    `${node.compactedRevision}`,
-    bytes(disk.freeBytes),
-    bytes(disk.totalBytes),
-    disk.lowOnSpace ? paint.bad('low: no writes') : paint.good('enough'),
-  ]
-}
-
-function stateParts({ stateSpace }: NodeDisk): string[] {
-  if (stateSpace === null) return ['-', '-', '-']
-  return [stateSpace.liveBytes, stateSpace.historyBytes, stateSpace.reclaimableBytes].map(bytes)
+  return tables
 }
 
 /** A size with three significant digits, in binary units. */
-function bytes(count: number): string {
+function bytes(count: number | undefined): string | null {
+  if (count === undefined) return null
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB']
   let unit = 0
   let value = count
@@ -94,20 +148,58 @@ function bytes(count: number): string {
   return `${unit === 0 ? value : value.toPrecision(3)} ${units[unit]}`
 }
 
-const HEAD = ['', 'node', 'role', 'term', 'commit', 'applied', 'last', 'revision', 'address', 'health']
-
-/** A status as a table for people, followed by a line about the leader. */
-function statusTable(status: ClusterStatus, paint: Colours): string {
-  const numeric = new Set(['term', 'commit', 'applied', 'last', 'revision'])
-  const rows = status.nodes.map((node) => row(node, status.leader, paint))
-  const table = drawTable(HEAD, rows, paint, numeric)
-  const lines = [...unknown(status), ...fastWrites(status), ...expiring(status, paint)]
-  return [table, ...lines, summary(status, paint)].join('\n')
+/** Says of each node that does not serve why not. */
+function troubles({ nodes }: ClusterStatus): string[] {
+  return nodes
+    .filter(({ health }) => health !== 'serving')
+    .map(({ id, health }) => (id === '' ? health : `${id}: ${health}`))
 }
 
-/** The error of each address of which nobody knows whose it is: a proxy may answer there. */
-function unknown({ nodes }: ClusterStatus): string[] {
-  return nodes.filter(({ id }) => id === '').map(({ health }) => health)
+const CURES: Readonly<Partial<Record<Condition, string>>> = Object.freeze({
+  unreachable:
+    'Look at the log of a node that does not answer, and start it again. If it is gone for good, replace it: see `balsa help members`.',
+  alarm:
+    'Write a backup, and keep the data directories of all nodes. `balsa recover --data DIR` checks that of a stopped node, and says what can be repaired.',
+  'disk low':
+    'Free space or enlarge the disk. `balsa status --disk` shows what takes it, and `balsa compact` deletes old history.',
+})
+
+/** What to do, once for all nodes with the same trouble. The summary has the cure for a missing leader. */
+function cures({ nodes }: ClusterStatus): Set<string> {
+  const cureOf = (node: NodeStatus): string | undefined => {
+    const access = node.reachable ? undefined : accessAdvice(node.health)
+    return access ?? (node.id === '' ? ENDPOINTS_ADVICE : CURES[conditionOf(node)])
+  }
+  return new Set(nodes.flatMap((node) => cureOf(node) ?? []))
+}
+
+/** A line for each certificate that expires soon. */
+function expiring({ nodes }: ClusterStatus): string[] {
+  return nodes.flatMap(({ id, certificates }) =>
+    (certificates ?? []).filter(({ warning }) => warning !== '').map(({ warning }) => `${id}: ${warning}.`),
+  )
+}
+
+/** A line for each endpoint that leads to another cluster. */
+function strays({ strayEndpoints = [] }: ClusterStatus): string[] {
+  return strayEndpoints.map(
+    ({ endpoint, nodeId, clusterName }) =>
+      `${endpoint} leads to another cluster (${nodeId} of "${clusterName}"): correct the endpoints.`,
+  )
+}
+
+function versionsOf({ nodes }: ClusterStatus): string[] {
+  return [...new Set(nodes.flatMap(({ version }) => version ?? []))]
+}
+
+/** A line about an upgrade, while the nodes run different versions. */
+function upgrade(status: ClusterStatus): string[] {
+  const versions = versionsOf(status)
+  if (versions.length < 2) return []
+  const level = Math.max(...status.nodes.map(({ featureLevel }) => featureLevel ?? 0))
+  return [
+    `The nodes run different versions (${versions.join(', ')}). The feature level is ${level}; new features wait until all nodes are upgraded.`,
+  ]
 }
 
 /** A line about fast writes, if there have been any. */
@@ -123,37 +215,9 @@ function fastWrites({ nodes }: ClusterStatus): string[] {
   return [`Fast writes, over all nodes: held ${held}, refused ${refused}, pending ${pending}.`]
 }
 
-/** A line for each certificate that expires soon. */
-function expiring({ nodes }: ClusterStatus, paint: Colours): string[] {
-  return nodes.flatMap(({ id, certificates }) =>
-    (certificates ?? [])
-      .filter(({ warning }) => warning !== '')
-      .map(({ warning }) => paint.bad(`${id}: ${warning}.`)),
-  )
-}
-
-function row(node: NodeStatus, leader: string | null, paint: Colours): string[] {
-  const leads = node.id !== '' && node.id === leader
-  const number = (value: number | null) => (value === null ? '-' : String(value))
-  // The reason why a node is unreachable is long, so only JSON has it.
-  const health = node.reachable ? node.health : 'unreachable'
-  return [
-    leads ? paint.good('*') : '',
-    node.id || '?',
-    node.role ?? '-',
-    number(node.term),
-    number(node.commitIndex),
-    number(node.lastApplied),
-    number(node.lastIndex),
-    number(node.revision),
-    node.clientAddress || '-',
-    health === 'serving' ? paint.good(health) : paint.bad(health),
-  ]
-}
-
-function summary({ leader, term, nodes }: ClusterStatus, paint: Colours): string {
+function summary({ leader, term, nodes }: ClusterStatus): string {
   const reachable = nodes.filter((node) => node.reachable).length
   const count = `${reachable} of ${nodes.length} nodes answer`
   if (leader) return `${leader} leads in term ${term}; ${count}.`
-  return paint.bad(`There is no leader; ${count}. A majority of the nodes must run and reach each other.`)
+  return `There is no leader; ${count}. A majority of the nodes must run and reach each other.`
 }

@@ -2,6 +2,7 @@ import { type Command, Option } from 'commander'
 import type { Change } from '../../client/results.ts'
 import { type CliContext, type Invocation, print, write } from '../context.ts'
 import { parseRevision } from '../option-values.ts'
+import { type Destination, escapeField } from '../escape.ts'
 import { ExitCode } from '../failure.ts'
 import { callOptions } from '../global-options.ts'
 import { withClient } from '../with-client.ts'
@@ -58,7 +59,9 @@ export function addWatch(program: Command, invocation: Invocation): void {
           )
           return code
         } else {
-          const line = options.json ? JSON.stringify(jsonChange(change, notation)) : inWords(change, notation)
+          const line = options.json
+            ? JSON.stringify(jsonChange(change, notation))
+            : inWords(change, notation, stdout)
           await print(stdout, `${line}\n`)
           // Such as `balsa watch | head -1`.
           if (stdout.destroyed) break
@@ -69,9 +72,9 @@ export function addWatch(program: Command, invocation: Invocation): void {
   })
 }
 
-function inWords({ revision, key, entry }: Change, notation: Notation): string {
+function inWords({ revision, key, entry }: Change, notation: Notation, to: Destination): string {
   const value = entry === undefined ? '(deleted)' : display(entry.value, notation)
-  return `${revision}\t${display(key, notation)}\t${value}`
+  return `${revision}\t${escapeField(display(key, notation), to)}\t${escapeField(value, to)}`
 }
 
 /** Runs a command with a change. */

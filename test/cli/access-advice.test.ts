@@ -1,0 +1,53 @@
+import assert from 'node:assert/strict'
+import { join } from 'node:path'
+import { describe, it } from 'node:test'
+import { accessAdvice } from '../../src/cli/access-advice.ts'
+import { startLiveNode } from '../support/live-cluster.ts'
+import { temporaryFolder } from '../support/temporary-folder.ts'
+import { balsa } from './support/balsa.ts'
+
+/** Runs a command that fails. Returns the line below the error. */
+async function adviceOf(endpoint: string, ...args: string[]): Promise<string> {
+  const { exitCode, errors } = await balsa('--endpoints', endpoint, '--time-out', '1m', ...args)
+  assert.notEqual(exitCode, 0)
+  return errors.trimEnd().split('\n').at(-1)!
+}
+
+describe('the advice for somebody who is kept out', () => {
+  it('names what is wrong with TLS', async () => {
+    const [own, other] = [temporaryFolder(), temporaryFolder()]
+    for (const dir of [own, other]) {
+      const names = ['--node', 'n1=127.0.0.1', '--client', 'ann']
+      const { exitCode, errors } = await balsa('certs', 'init', ...names, '--dir', dir)
+      assert.equal(exitCode, 0, errors)
+    }
+    const tlsCa = join(own, 'ca.crt')
+    await using node = await startLiveNode({
+      tlsCa,
+      tlsClientAuth: 'on',
+      tlsCert: join(own, 'n1.crt'),
+      tlsKey: join(own, 'n1.key'),
+    })
+    const at = node.clientAddress
+    const stranger = ['--tls-cert', join(other, 'client-ann.crt'), '--tls-key', join(other, 'client-ann.key')]
+    assert.match(await adviceOf(at, 'get', 'k'), /^Write https:/)
+    assert.match(await adviceOf(`https://${at}`, 'health'), /^Give the authority.*--tls-ca/)
+    assert.match(await adviceOf(at, 'get', 'k', '--tls-ca', tlsCa), /^Show yours with --tls-cert/)
+    assert.match(await adviceOf(at, 'get', 'k', '--tls-ca', tlsCa, ...stranger), /^--tls-cert needs/)
+  })
+
+  it('tells a missing user from a wrong password, a wrong token and needless TLS', async () => {
+    await using node = await startLiveNode()
+    const at = node.clientAddress
+    for (const line of ['user add root pw', 'user grant root root', 'auth enable'])
+      assert.equal((await balsa('--endpoints', at, '--time-out', '1m', ...line.split(' '))).exitCode, 0)
+    assert.match(await adviceOf(at, 'get', 'k'), /^Say it with BALSA_USER/)
+    assert.match(await adviceOf(at, 'get', 'k', '--user', 'root:no'), /^Correct --user/)
+    assert.match(await adviceOf(at, 'get', 'k', '--token', 'a.1.b'), /^Get one with `balsa user token/)
+    assert.match(await adviceOf(`https://${at}`, 'health'), /^Leave out https:/)
+  })
+
+  it('is not misled by a key', () => {
+    assert.equal(accessAdvice('get "this port has TLS": no leader is known'), undefined)
+  })
+})

@@ -1,0 +1,77 @@
+import assert from 'node:assert/strict'
+import { after, before, describe, it } from 'node:test'
+import { LiveCluster } from '../support/live-cluster.ts'
+import { temporaryFolder } from '../support/temporary-folder.ts'
+import { balsa, balsaIn, realWorld } from './support/balsa.ts'
+
+const TEXT = 'é\u001b[31m\u009b\u007f\u202e\r\n\t.'
+const ESCAPED = 'é\\u001b[31m\\u009b\\u007f\\u202e\\r\\n\\t.'
+const KEY = `a/${TEXT}`
+
+describe('control characters', () => {
+  let cluster: LiveCluster
+  let at: string[]
+
+  before(async () => {
+    cluster = await LiveCluster.start(temporaryFolder(), 1, 'escape')
+    at = ['--endpoints', cluster.addresses.join(), '--time-out', '1m']
+    await cluster.client.putMany([
+      [KEY, TEXT],
+      [`b/${TEXT}`, 'taken'],
+      ['binary', Uint8Array.of(0x9b, 0xff)],
+    ])
+    await balsa(...at, 'role', 'add', 'reader')
+    await balsa(...at, 'role', 'grant', 'reader', 'read', KEY)
+  })
+  after(() => cluster[Symbol.asyncDispose]())
+
+  async function onScreen(...args: string[]): Promise<string> {
+    const world = realWorld({ env: { NO_COLOR: '1' } })
+    world.stdout.isTTY = world.stderr.isTTY = true
+    // A watch ends when its reader is gone.
+    if (args[0] === 'watch') world.stdout.once('text', () => world.stdout.destroy())
+    const { text, errors } = await balsaIn(world, ...at, ...args)
+    // Before an error, there may be a progress bar.
+    return text + errors.replace(/^.*?(?=balsa: )/s, '')
+  }
+
+  it('reach a terminal escaped in lists, tables and messages', async () => {
+    for (const args of [
+      ['get', KEY, KEY],
+      ['get', '--prefix', 'a/'],
+      ['get', TEXT],
+      ['ls', 'a/'],
+      ['history', KEY],
+      ['watch', 'a/', '--from-revision', '1'],
+      ['cas', KEY, 'old', 'new'],
+      ['delete', TEXT],
+      ['copy', 'a/', 'b/'],
+      ['role'],
+      ['transaction', JSON.stringify({ then: [{ get: KEY }] })],
+    ]) {
+      const shown = await onScreen(...args)
+      assert.ok(shown.includes(ESCAPED), JSON.stringify([args, shown]))
+      assert.doesNotMatch(shown, /(?![\n\t])\p{C}/u)
+    }
+  })
+
+  it('leave a single value and an error their lines', async () => {
+    const lines = ESCAPED.replace('\\n\\t', '\n\t')
+    assert.equal(await onScreen('get', KEY), `${lines}\n`)
+    assert.equal(await onScreen('get', '--raw', KEY), lines)
+    assert.ok((await onScreen('get', '--hex', TEXT)).startsWith(`balsa: "${lines}" is not hex`))
+    assert.equal(await onScreen('get', 'binary'), '0x9bff\n')
+  })
+
+  it('are escaped so that JSON means the same', async () => {
+    const shown = await onScreen('get', KEY, '--json')
+    assert.ok(shown.includes(ESCAPED))
+    assert.deepEqual(JSON.parse(shown), JSON.parse((await balsa(...at, 'get', KEY, '--json')).text))
+  })
+
+  it('go into a pipe as they are', async () => {
+    assert.equal((await balsa(...at, 'get', '--prefix', 'a/')).text, `${KEY}\t${TEXT}\n`)
+    assert.equal((await balsa(...at, 'ls', 'a/')).text, `${KEY}\n`)
+    assert.deepEqual((await balsa(...at, 'get', '--raw', 'binary')).bytes, Buffer.of(0x9b, 0xff))
+  })
+})
