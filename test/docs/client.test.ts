@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { EventEmitter } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -62,13 +63,9 @@ describe('docs/client.md', () => {
   })
 
   it('has the methods of a client, and no others', () => {
-    const names: string[] = []
-    for (
-      let type = BalsaClient.prototype;
-      type !== Object.prototype;
-      type = Object.getPrototypeOf(type) as never
-    )
-      names.push(...Object.getOwnPropertyNames(type).filter((name) => name !== 'constructor'))
+    const names = Object.entries(Object.getOwnPropertyDescriptors(BalsaClient.prototype))
+      .filter(([name, member]) => 'value' in member && !(name in EventEmitter.prototype))
+      .map(([name]) => name)
     assert.deepEqual(methods.map(({ name }) => name).sort(), names.sort())
   })
 

@@ -1,0 +1,65 @@
+import type { EventEmitter } from 'node:events'
+import { inspect, types } from 'node:util'
+import { InvalidArgumentError } from '../../errors.ts'
+
+/** A logger in pino's form: first the fields, then the message. `console` fits, too. */
+export interface Logger {
+  debug(fields: object, message: string): void
+  info(fields: object, message: string): void
+  warn(fields: object, message: string): void
+  error(fields: object, message: string): void
+}
+
+const LEVELS = ['debug', 'info', 'warn', 'error'] as const
+
+/** Calls the program's logger, listeners and hooks, and keeps their failures away from the client. */
+export class Reporter {
+  readonly #logger: Logger | undefined
+  /** A broken hook fails with every call, so each culprit gets one process warning. */
+  readonly #warned = new Set<string>()
+
+  /** @throws InvalidArgumentError */
+  constructor(logger?: Logger) {
+    if (logger !== undefined && LEVELS.some((level) => typeof logger?.[level] !== 'function'))
+      throw new InvalidArgumentError(`logger must have the methods ${LEVELS.join(', ')}, as pino() has`)
+    this.#logger = logger
+  }
+
+  log(level: keyof Logger, fields: object, message: string): void {
+    attempt(
+      () => this.#logger?.[level](fields, message),
+      (error) => this.#warn('the logger', error),
+    )
+  }
+
+  /** Like `emitter.emit`, but goes on to the next listener if one fails. */
+  emit(emitter: Pick<EventEmitter, 'rawListeners'>, event: string, ...values: unknown[]): void {
+    for (const listener of emitter.rawListeners(event))
+      this.guard(`a listener for ${event}`, () => Reflect.apply(listener, emitter, values))
+  }
+
+  /** Returns what `run` returns, or undefined if it throws. */
+  guard(culprit: string, run: () => unknown): unknown {
+    return attempt(run, (error) => {
+      if (this.#logger === undefined) this.#warn(culprit, error)
+      else this.log('error', { err: error }, `${culprit} failed`)
+    })
+  }
+
+  #warn(culprit: string, error: unknown): void {
+    if (this.#warned.has(culprit)) return
+    this.#warned.add(culprit)
+    process.emitWarning(`Balsa: ${culprit} failed`, { code: 'BALSA_CALLBACK_FAILED', detail: inspect(error) })
+  }
+}
+
+function attempt(run: () => unknown, failed: (error: unknown) => void): unknown {
+  try {
+    const result = run()
+    if (types.isPromise(result)) result.catch(failed)
+    return result
+  } catch (error) {
+    failed(error)
+    return undefined
+  }
+}
