@@ -11,6 +11,7 @@ export const COMMANDS: Commands = Object.freeze({
   watch: async () => (await import('./commands/watch.ts')).addWatch,
   lock: async () => (await import('./commands/lock.ts')).addLock,
   elect: async () => (await import('./commands/lock.ts')).addElect,
+  lease: async () => (await import('./commands/lease.ts')).addLease,
   auth: async () => (await import('./commands/rights.ts')).addAuth,
   user: async () => (await import('./commands/rights.ts')).addUser,
   role: async () => (await import('./commands/rights.ts')).addRole,

@@ -40,6 +40,7 @@ describe('control characters', () => {
       ['get', KEY, KEY],
       ['get', '--prefix', 'a/'],
       ['get', TEXT],
+      ['get', '--long', KEY],
       ['ls', 'a/'],
       ['history', KEY],
       ['watch', 'a/', '--from-revision', '1'],

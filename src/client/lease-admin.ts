@@ -1,0 +1,87 @@
+import { InvalidArgumentError } from '../errors.ts'
+import type { LeaseQuery, LeaseStatus } from '../wire/leases.ts'
+import { MAX_REQUEST_ITEMS } from '../wire/reads.ts'
+import { type CallOptions, checkOptions, checkTimeout, leaseOf } from './arguments.ts'
+import { promiseOf } from './promise.ts'
+import type { Requests } from './requests.ts'
+
+/** A lease of any client, as the leader sees it. */
+export interface LeaseInfo {
+  readonly id: string
+  readonly ttlMs: number
+  /** The time until it ends if nobody renews it, in milliseconds. */
+  readonly leftMs: number
+  /** Its keys in order, if they were asked for. They have their full names, also in a namespace. */
+  readonly keys?: readonly Uint8Array[]
+}
+
+/** Which leases to look up. */
+export interface LeasesOptions {
+  /** Up to 10,000. Those that have ended are left out of the result. Default: all leases. */
+  readonly ids?: readonly string[] | undefined
+  /** Lists their keys, too. Needs `ids`, and the right to read these keys. */
+  readonly keys?: boolean | undefined
+  readonly timeoutMs?: number | undefined
+}
+
+const LEASES_OPTIONS = new Set<string>(['ids', 'keys', 'timeoutMs'] satisfies (keyof LeasesOptions)[])
+
+/**
+ * Looks up leases without renewing them.
+ * @internal
+ */
+export function findLeases(
+  requests: Requests,
+  options: LeasesOptions | undefined,
+  defaultTimeoutMs: number,
+): Promise<LeaseInfo[]> {
+  return promiseOf('leases', undefined, (resolve, reject) => {
+    const given = checkOptions(options, LEASES_OPTIONS) ?? {}
+    const query = queryOf(given)
+    const timeoutMs = checkTimeout(given.timeoutMs ?? defaultTimeoutMs)
+    // The nodes take an empty list for all leases.
+    if (given.ids?.length === 0) return resolve([])
+    const infoOf = ({ id, ttlMs, leftMs, keys }: LeaseStatus, index: number): LeaseInfo => ({
+      id: `${query.leases[index] ?? id}`,
+      ttlMs,
+      leftMs,
+      ...(query.keys && { keys: keys.map((key) => new Uint8Array(key)) }),
+    })
+    const complete = (found: readonly LeaseStatus[]): void =>
+      resolve(found.map(infoOf).filter(({ ttlMs }) => ttlMs > 0))
+    requests.askLeases(query, timeoutMs, complete, reject)
+  })
+}
+
+/**
+ * Ends a lease, whoever holds it.
+ * @internal
+ */
+export function revokeLease(
+  requests: Requests,
+  id: string,
+  options: CallOptions | undefined,
+): Promise<{ revoked: boolean; revision: number }> {
+  return promiseOf('revokeLease', id, (resolve, reject) => {
+    const operation = { type: 'revokeLease', lease: numberOf(id) } as const
+    requests.write(
+      operation,
+      options,
+      ({ succeeded, revision }) => resolve({ revoked: succeeded, revision }),
+      reject,
+    )
+  })
+}
+
+function queryOf({ ids, keys = false }: LeasesOptions): LeaseQuery {
+  if (ids === undefined && keys) throw new InvalidArgumentError('keys are listed only for the leases in ids')
+  if (ids !== undefined && (!Array.isArray(ids) || ids.length > MAX_REQUEST_ITEMS))
+    throw new InvalidArgumentError(`ids must be an array of at most ${MAX_REQUEST_ITEMS} ids of leases`)
+  return { leases: ids?.map(numberOf) ?? [], keys, renew: false }
+}
+
+function numberOf(leaseId: string): bigint {
+  const { lease } = leaseOf({ leaseId })
+  if (lease === undefined) throw new InvalidArgumentError('the id of the lease is missing')
+  return lease
+}
