@@ -77,12 +77,34 @@ export class Leases {
    * @param isOwn it is for one key, and goes with it
    */
   grant(id: bigint, ttlMs: number, index: number, isOwn = false): Lease | ErrorDetail {
-    const { maxLeases } = this.#limits
-    if (this.#leases.size >= maxLeases)
-      return refusal('RESOURCE_EXHAUSTED', `there are ${maxLeases} leases, and may be no more`)
+    const full = this.roomRefusal(1)
+    if (full !== undefined) return full
     if (this.#leases.has(id)) return refusalFor('LEASE_EXISTS', `lease ${id} exists already`)
     if (ttlMs < 1) return invalid('a lease has a time to live of at least one millisecond')
-    let free = id === 0n ? BigInt(index) : id
+    return this.#grantFrom(id === 0n ? BigInt(index) : id, ttlMs, index, isOwn)
+  }
+
+  /**
+   * Grants a lease for one key of a transaction. Ask `roomRefusal` first.
+   *
+   * @param ordinal the number of leases that the entry has granted before. It goes into the high bits of the id: consecutive ids
+   * would be those of the next entries, and each later grant would have to search past all of them.
+   */
+  grantInTransaction(ttlMs: number, index: number, ordinal: number): Lease {
+    return this.#grantFrom((BigInt(ordinal) << 48n) + BigInt(index), ttlMs, index, true)
+  }
+
+  /** The refusal of `count` more leases; undefined if there is room for them. */
+  roomRefusal(count: number): ErrorDetail | undefined {
+    const { maxLeases } = this.#limits
+    if (count === 0 || this.size + count <= maxLeases) return undefined
+    const most = this.size < maxLeases ? `only ${maxLeases - this.size}` : 'no'
+    return refusal('RESOURCE_EXHAUSTED', `there are ${this.size} leases, and may be ${most} more`)
+  }
+
+  /** Grants a lease with the first free id from `id` on. */
+  #grantFrom(id: bigint, ttlMs: number, index: number, isOwn: boolean): Lease {
+    let free = id
     while (this.#leases.has(free)) free++
     const lease = new Lease(free, ttlMs, index, isOwn)
     this.#add(lease)

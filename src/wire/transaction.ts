@@ -75,7 +75,10 @@ const condition = converted<EncodedCondition, Condition>(
   message<EncodedCondition>({
     from: [1, bytes],
     to: [2, optional(bytes)],
-    comparison: [3, oneWordOf(['equal', 'notEqual', 'less', 'greater'], unknownComparison)],
+    comparison: [
+      3,
+      oneWordOf(['equal', 'notEqual', 'less', 'greater', 'missingOrNotEqual'], unknownComparison),
+    ],
     operand: {
       fields: {
         value: [4, bytes, 'with'],
@@ -104,11 +107,17 @@ const condition = converted<EncodedCondition, Condition>(
 
 type StepOf<Type extends Step['type']> = Extract<Step, { readonly type: Type }>
 
-const step: MessageType<Step> = union<Step>(() => ({
+/** On the wire it is a step of its own, which older nodes refuse. They would pass over a new field, and keep the key for ever. */
+type PutWithTtl = { readonly type: 'putWithTtl' } & Pick<
+  StepOf<'put'>,
+  'key' | 'value' | 'previous' | 'ttlMs'
+>
+
+const encodedStep: MessageType<Step | PutWithTtl> = union<Step | PutWithTtl>(() => ({
   fields: {
     put: [
       1,
-      message<StepOf<'put'>>({
+      message<Omit<StepOf<'put'>, 'ttlMs'>>({
         type: 'put',
         key: [1, bytes],
         value: [2, bytes],
@@ -129,10 +138,26 @@ const step: MessageType<Step> = union<Step>(() => ({
     ],
     range: [3, message<StepOf<'range'>>({ type: 'range', ...RANGE_QUERY, revision: [15, unlessZero(uint)] })],
     transaction: [4, nested],
+    putWithTtl: [
+      5,
+      message<PutWithTtl>({
+        type: 'putWithTtl',
+        key: [1, bytes],
+        value: [2, bytes],
+        ttlMs: [3, unlessZero(uint)],
+        previous: [4, bool],
+      }),
+    ],
   },
   once: 'a step',
   needed: 'a transaction has a step that this version does not know',
 }))
+
+const step: MessageType<Step> = converted<Step | PutWithTtl, Step>(
+  encodedStep,
+  (given) => (given.type === 'put' && given.ttlMs ? { ...given, type: 'putWithTtl' } : given),
+  (found) => (found.type === 'putWithTtl' ? { ...found, type: 'put' } : found),
+)
 
 const TRANSACTION = {
   conditions: [1, list(condition, 'conditions')],

@@ -119,7 +119,8 @@ export interface CommandResult {
 
 /** The property that a condition compares. A key that does not exist has 0 for each number, and no value. */
 export type ConditionSubject = 'value' | 'version' | 'createRevision' | 'modRevision' | 'lease'
-export type Comparison = 'equal' | 'notEqual' | 'less' | 'greater'
+/** Of the comparisons of a value, only `missingOrNotEqual` holds for a key that does not exist. */
+export type Comparison = 'equal' | 'notEqual' | 'less' | 'greater' | 'missingOrNotEqual'
 
 /** A condition of a transaction. It has to hold for every key of the range or, if there is none, for a key that does not exist. */
 export interface Condition extends KeyRange {
@@ -145,6 +146,8 @@ export type Step =
       readonly previous: boolean
       readonly keepsValue?: boolean | undefined
       readonly keepsLease?: boolean | undefined
+      /** If it is not 0, the key gets a new lease of its own, of that length, and keeps nothing. */
+      readonly ttlMs?: number | undefined
     } & Put)
   | ({ readonly type: 'delete'; readonly previous: boolean } & KeyRange)
   /** `revision`: the one to read at, from before the transaction. Default: the present. */

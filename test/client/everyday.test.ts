@@ -1,9 +1,12 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { after, before, describe, it } from 'node:test'
-import { BalsaClient } from '../../src/index.ts'
+import { BalsaClient, type If } from '../../src/index.ts'
+import { Level } from '../../src/kv/feature-level.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
+import { until } from '../support/until.ts'
 
+const HOUR = { ttlMs: 3_600_000 }
 const INVALID = { code: 'INVALID_ARGUMENT' }
 
 let node: LiveNode
@@ -132,6 +135,104 @@ describe('a client of a live node', () => {
     assert.equal((await proxy.members()).length, 1)
     await inner.close()
     await assert.rejects(proxy.get('a'), { code: 'ABORTED' })
+  })
+
+  describe('with a time to live', () => {
+    it('lets the keys of every kind of write expire', async () => {
+      const brief = client.namespace('brief/')
+      await brief.cas('a', { absent: true }, '', { ttlMs: 1 })
+      await brief.putMany(
+        ['b', 'c'].map((key) => [key, '']),
+        { ttlMs: 1 },
+      )
+      await brief.update('d', () => '', { ttlMs: 1 })
+      await brief.transaction({
+        then: [
+          { put: 'stays', value: '', ...HOUR },
+          { transaction: { then: [{ put: 'e', value: '', ttlMs: 1 }] } },
+        ],
+      })
+      await until('the keys to expire', async () => (await brief.count({})) === 1)
+      for (const key of 'abcde') assert.deepEqual(await keysOf(brief.history(key)), [key, key])
+    })
+
+    it('answers a cas as without one', async () => {
+      for (const [key, options] of [
+        ['plain', {}],
+        ['timed', HOUR],
+      ] as const) {
+        for (const condition of [{ value: '' }, { modRevision: 1 }]) {
+          const { succeeded, current } = await client.cas(key, condition, '0', options)
+          assert.deepEqual([succeeded, current], [false, undefined])
+        }
+        const { revision } = await client.cas(key, { absent: true }, '1', options)
+        const entry = await client.get(key)
+        assert.deepEqual(await client.cas(key, { absent: true }, '2', options), {
+          succeeded: false,
+          revision,
+          current: entry,
+        })
+        assert.deepEqual(
+          await client.cas(key, { modRevision: revision }, '2', { ...options, previous: true }),
+          { succeeded: true, revision: revision + 1, previous: entry },
+        )
+        assert.deepEqual(await client.cas(key, { value: '2' }, '3', options), {
+          succeeded: true,
+          revision: revision + 2,
+        })
+      }
+    })
+
+    it('keeps it in an update, unless another one is given', async () => {
+      const leases = []
+      for (const options of [HOUR, {}, HOUR]) {
+        await client.update('kept', () => '', options)
+        leases.push((await client.get('kept'))?.lease)
+      }
+      assert.ok(leases.every(Boolean))
+      assert.equal(leases[1], leases[0])
+      assert.notEqual(leases[2], leases[0])
+    })
+
+    it('refuses a wrong one, and writes nothing', async () => {
+      for (const options of [
+        { ttlMs: 0 },
+        { ttlMs: 1.5 },
+        { ...HOUR, leaseId: '7' },
+        { ...HOUR, fast: true },
+      ]) {
+        await assert.rejects(client.cas('no', { absent: true }, '', options), INVALID)
+        await assert.rejects(client.putMany([['no', '']], options), INVALID)
+        await assert.rejects(
+          client.update('no', () => '', options),
+          INVALID,
+        )
+        await assert.rejects(client.transaction({ then: [{ put: 'no', value: '', ...options }] }), INVALID)
+      }
+      assert.equal(await client.get('no'), undefined)
+    })
+  })
+
+  it('tells "missing or different" from "there and different"', async () => {
+    await client.putMany(['same', 'different'].map((key) => [key, key]))
+    const holds = async (condition: If) => (await client.transaction({ if: [condition] })).succeeded
+    const all = (condition: (key: string) => If) =>
+      Promise.all(['missing', 'different', 'same'].map((key) => holds(condition(key))))
+    assert.deepEqual(await all((key) => ({ key, notValue: 'same' })), [true, true, false])
+    assert.deepEqual(await all((key) => ({ key, value: 'same', is: '!=' })), [false, true, false])
+    await assert.rejects(holds({ key: 'a', notValue: '', is: '<' } as never), /without `is`/)
+  })
+
+  it('gets nothing into the log that an older node cannot read', async () => {
+    await using older = await startLiveNode({}, undefined, Level.EtcdRules - 1)
+    await using early = new BalsaClient({ endpoints: [older.clientAddress], timeoutMs: 60_000 })
+    await early.put('ready', '')
+    const bodies = [
+      { then: [{ transaction: { then: [{ put: 'a', value: '', ...HOUR }] } }] },
+      { if: [{ key: 'b', notValue: '' }], then: [{ put: 'b', value: '' }] },
+    ]
+    await Promise.all(bodies.map((body) => assert.rejects(early.transaction(body, { timeoutMs: 100 }))))
+    assert.deepEqual(await keysOf(early.keys({})), ['ready'])
   })
 
   describe('with JSON', () => {

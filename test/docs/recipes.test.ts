@@ -40,6 +40,15 @@ interface Recipes {
   readonly 'A rate limit': {
     readonly isAllowed: (client: BalsaClient, user: string, limit: number) => Promise<boolean>
   }
+  readonly 'A counter that ends': {
+    readonly countFailure: (client: BalsaClient, user: string) => Promise<void>
+  }
+  readonly 'Only the first one': {
+    readonly isFirst: (client: BalsaClient, id: string) => Promise<boolean>
+  }
+  readonly 'Write only what has changed': {
+    readonly putIfChanged: (client: BalsaClient, key: string, value: string) => Promise<boolean>
+  }
   readonly 'Fencing tokens': {
     readonly ReportStore: new () => { readonly text: string }
     readonly report: (client: BalsaClient, store: object, make: () => Promise<string>) => Promise<void>
@@ -156,6 +165,27 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
     assert.equal(await isAllowed(client, 'grace', 2), true)
     const together = await Promise.all(Array.from({ length: 6 }, () => isAllowed(client, 'joan', 3)))
     assert.ok(together.filter(Boolean).length <= 3)
+  })
+
+  it('counts with a key that expires', async () => {
+    const { countFailure } = await recipe('A counter that ends')
+    await Promise.all([1, 2, 3].map(() => countFailure(client, 'ada')))
+    const counter = await client.get('failures/ada')
+    assert.equal(counter?.json(), 3)
+    assert.ok(counter?.lease)
+  })
+
+  it('lets only one be the first', async () => {
+    const { isFirst } = await recipe('Only the first one')
+    const answers = await Promise.all([1, 2, 3].map(() => isFirst(client, 'mail')))
+    assert.deepEqual(answers.sort(), [false, false, true])
+  })
+
+  it('writes only what has changed', async () => {
+    const { putIfChanged } = await recipe('Write only what has changed')
+    const answers: boolean[] = []
+    for (const value of ['a', 'a', 'b']) answers.push(await putIfChanged(client, 'state', value))
+    assert.deepEqual(answers, [true, false, true])
   })
 
   it('refuses the write of a process that was paused', async () => {

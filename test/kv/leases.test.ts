@@ -115,6 +115,26 @@ describe('leases', () => {
     assert.equal(replica.value('k'), undefined)
   })
 
+  it('are granted by a transaction to all of its keys with a time to live, or to none', async () => {
+    const replica = await Replica.create({ maxLeases: 2 })
+    const put = (key: string) =>
+      ({ type: 'put', key: bytes(key), value: bytes('x'), previous: false, ttlMs: 500 }) as const
+    const putAll = (...keys: string[]) =>
+      replica.run({
+        type: 'transaction',
+        conditions: [],
+        then: keys.map(put),
+        otherwise: [],
+        maxAnswerBytes: 1000,
+      })
+    const leases = () => Array.from(replica.machine.leases.all(), ({ id, ttlMs }) => [id, ttlMs])
+    assert.equal(refusal(putAll('a', 'b', 'c')), 'RESOURCE_EXHAUSTED')
+    assert.deepEqual([replica.value('a'), leases()], [undefined, []])
+    succeeded(putAll('a', 'b'))
+    replica.put('a', 'for ever')
+    assert.deepEqual(leases(), [[leaseOf(replica.machine, 'b'), 500]])
+  })
+
   it('are limited in number, and in the size of their keys', async () => {
     const replica = await Replica.create({ maxLeases: 2, maxLeaseBytes: 2 * 801 })
     for (const lease of [7n, 8n]) replica.run(grant(lease))

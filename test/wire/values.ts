@@ -94,7 +94,10 @@ export const rangeQuery: fc.Arbitrary<RangeQuery> = fc.record({
 
 const condition: fc.Arbitrary<Condition> = fc
   .tuple(
-    fc.record({ ...span, comparison: fc.constantFrom('equal', 'notEqual', 'less', 'greater') }),
+    fc.record({
+      ...span,
+      comparison: fc.constantFrom('equal', 'notEqual', 'less', 'greater', 'missingOrNotEqual'),
+    }),
     fc.oneof(
       fc.record({ subject: fc.constant('value' as const), with: bytes }),
       fc.record({ subject: fc.constant('lease' as const), with: fc.oneof(fc.constant(0n), leaseId) }),
@@ -111,6 +114,13 @@ export const transaction: fc.Arbitrary<Transaction> = fc
     step: fc.oneof(
       { depthSize: 'small', withCrossShrink: true },
       fc.record({ type: fc.constant('put' as const), key: bytes, value: bytes, lease, previous }),
+      fc.record({
+        type: fc.constant('put' as const),
+        key: bytes,
+        value: bytes,
+        ttlMs: uint.filter(Boolean),
+        previous,
+      }),
       fc.record({ type: fc.constant('delete' as const), ...span, previous: fc.boolean() }),
       rangeQuery.map((query) => ({ type: 'range' as const, ...query })),
       tie('transaction').map((nested) => ({ type: 'transaction' as const, ...nested })),
@@ -128,12 +138,13 @@ function depthOf({ then, otherwise }: Transaction): number {
   return 1 + Math.max(0, ...nested)
 }
 
-const COMPARISONS = ['equal', 'notEqual', 'less', 'greater']
+const COMPARISONS = ['equal', 'notEqual', 'less', 'greater', 'missingOrNotEqual']
 
 /** The same for the oracle. */
 export function plainTransaction({ conditions, then, otherwise }: Transaction): object {
   const plainStep = ({ type, ...step }: Step): object => ({
-    [type]: type === 'transaction' ? plainTransaction(step as Transaction) : step,
+    ['ttlMs' in step ? 'putWithTtl' : type]:
+      type === 'transaction' ? plainTransaction(step as Transaction) : step,
   })
   return {
     conditions: conditions.map(({ from, to, comparison, subject, with: operand }) => ({
