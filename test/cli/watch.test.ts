@@ -7,12 +7,12 @@ import { fakeWorld } from './support/fake-context.ts'
 function put(key: string, value: string, revision: number): Change {
   const numbers = { createRevision: revision, modRevision: revision, version: 1, lease: 0n }
   const entry = new Entry({ key: Buffer.from(key), value: Buffer.from(value), ...numbers })
-  return { type: 'put', key: entry.key, revision, entry }
+  return { type: 'put', key: entry.key, keyText: entry.keyText, revision, entry }
 }
 
 const CHANGES = [
   put('a', 'one', 5),
-  { type: 'delete' as const, key: Uint8Array.from(Buffer.from('a')), revision: 6 },
+  { type: 'delete' as const, key: Uint8Array.from(Buffer.from('a')), keyText: 'a', revision: 6 },
   put('b\0', 'two', 7),
 ]
 

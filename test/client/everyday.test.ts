@@ -12,13 +12,9 @@ const INVALID = { code: 'INVALID_ARGUMENT' }
 let node: LiveNode
 let client: BalsaClient
 
-function textOf(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString()
-}
-
-async function keysOf(items: AsyncIterable<Uint8Array | { key: Uint8Array }>): Promise<string[]> {
+async function keysOf(items: AsyncIterable<Uint8Array | { keyText: string }>): Promise<string[]> {
   const keys: string[] = []
-  for await (const item of items) keys.push(textOf('key' in item ? item.key : item))
+  for await (const item of items) keys.push('keyText' in item ? item.keyText : Buffer.from(item).toString())
   return keys
 }
 
@@ -103,8 +99,8 @@ describe('a client of a live node', () => {
       mirror.close()
       const seen = []
       for (const watch of watches)
-        for await (const { key, previous } of watch) {
-          seen.push(textOf(key), previous?.keyText)
+        for await (const { keyText, previous } of watch) {
+          seen.push(keyText, previous?.keyText)
           break
         }
       assert.deepEqual(seen, ['a', 'a', 'w/a', 'w/a'])

@@ -1,0 +1,113 @@
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { describe, it } from 'node:test'
+import { fileURLToPath } from 'node:url'
+import ts from 'typescript'
+
+const text = readFileSync(new URL('../../docs/client.md', import.meta.url), 'utf8')
+const LIBRARY = fileURLToPath(new URL('../../src/index.ts', import.meta.url))
+const CLIENT = fileURLToPath(new URL('../../src/client', import.meta.url))
+
+// Only the client's own names are compared, so what it imports is left out: that takes seconds to load.
+const program = ts.createProgram([LIBRARY, ...ts.sys.readDirectory(CLIENT, ['.ts'])], {
+  noResolve: true,
+  module: ts.ModuleKind.NodeNext,
+  lib: ['lib.es5.d.ts'],
+  types: [],
+  strict: true,
+})
+const checker = program.getTypeChecker()
+const library = checker.getSymbolAtLocation(program.getSourceFile(LIBRARY)!)!
+
+function exported(name: string): ts.Type {
+  const symbol = checker.tryGetMemberInModuleExports(name, library)
+  assert.ok(symbol, `the library exports no ${name}`)
+  return checker.getDeclaredTypeOfSymbol(checker.getAliasedSymbol(symbol))
+}
+
+/** The public members of a type or, of a union, those of all its forms. */
+function membersOf(type: ts.Type): string[] {
+  if (type.isUnion()) return type.types.flatMap(membersOf)
+  return type
+    .getProperties()
+    .filter(
+      (member) =>
+        /^[a-z]/.test(member.name) && !member.getJsDocTags().some(({ name }) => name === 'internal'),
+    )
+    .map(({ name }) => name)
+}
+
+/** The options of all overloads of a method. */
+function optionsOf(method: string): string[] {
+  const member = exported('BalsaClient').getProperty(method)
+  assert.ok(member, `a client has no ${method}`)
+  return checker
+    .getTypeOfSymbol(member)
+    .getCallSignatures()
+    .flatMap(({ parameters }) => {
+      // The compiler numbers parameters that are destructured.
+      const options = parameters.find(({ name }) => /^(options|__\d)$/.test(name))
+      return options === undefined ? [] : membersOf(checker.getTypeOfSymbol(options))
+    })
+}
+
+function sectionOf(heading: string): string {
+  const section = text.split(/^## /m).find((part) => part.startsWith(`${heading}\n`))
+  assert.ok(section, `docs/client.md has no section "${heading}"`)
+  return section
+}
+
+/** The rows under a heading that begin with code. Each cell is the list of the names that it has as code. */
+function rowsUnder(heading: string): string[][][] {
+  return Array.from(sectionOf(heading).matchAll(/^\| (`.*)\|$/gm), ([, row]) =>
+    row!.split('|').map((cell) => Array.from(cell.matchAll(/`(\w*)[^`]*`/g), ([, name]) => name!)),
+  )
+}
+
+function namesUnder(heading: string): Set<string> {
+  return new Set(rowsUnder(heading).flatMap(([names]) => names!))
+}
+
+describe('the reference in docs/client.md, compared with the types,', () => {
+  it('has the options of a client', () => {
+    assert.deepEqual(namesUnder('Options'), new Set(membersOf(exported('ClientOptions'))))
+    assert.deepEqual(namesUnder('TLS'), new Set(membersOf(exported('TlsOptions'))))
+  })
+
+  it('has the options of each method', () => {
+    const common = membersOf(exported('ReadOptions'))
+    for (const [names, , options] of rowsUnder('Methods')) {
+      const method = names![0]!
+      // These two never read values.
+      const unlisted = ['keys', 'list'].includes(method) ? [...common, 'keysOnly'] : common
+      const own = optionsOf(method).filter((name) => !unlisted.includes(name))
+      assert.deepEqual({ [method]: new Set(options) }, { [method]: new Set(own) })
+    }
+  })
+
+  it('explains every option of a call', () => {
+    assert.deepEqual(
+      namesUnder('Options of calls'),
+      new Set(membersOf(exported('BalsaClient')).flatMap(optionsOf)),
+    )
+  })
+
+  it('has the members of what calls return', () => {
+    for (const [names, , members] of rowsUnder('Results')) {
+      const name = names![0]!
+      assert.deepEqual({ [name]: new Set(members) }, { [name]: new Set(membersOf(exported(name))) })
+    }
+  })
+
+  it('has every field of conditions and operations', () => {
+    const code = ['Many keys: ranges', 'Several things at once: transactions'].flatMap(
+      (heading) => sectionOf(heading).match(/`[^`\n]+`/g) ?? [],
+    )
+    const words = new Set(code.join().match(/\w+/g))
+    const fields = ['If', 'Operation'].map(exported).flatMap(membersOf)
+    assert.deepEqual(
+      fields.filter((field) => !words.has(field)),
+      [],
+    )
+  })
+})
