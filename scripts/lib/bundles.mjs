@@ -1,5 +1,5 @@
 import { existsSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 
 /**
  * Makes one file of the client library: as CommonJS for what still wants that, such as Jest below Node 24.9, and as a module
@@ -26,6 +26,39 @@ export async function bundleClient(dist, file, format) {
     logLevel: 'error',
   })
   // Otherwise its process would run for as long as the cluster that this one may start.
+  await esbuild.stop()
+}
+
+/**
+ * Makes one file of what `balsa put`, `get` and the other commands of store.ts need. It is CommonJS, because `import` of
+ * one of Node's own modules also loads the parts that `require` leaves until they are used.
+ *
+ * @param {string} dist the folder of the build
+ */
+export async function bundleStoreCommands(dist) {
+  const esbuild = await import('esbuild')
+  /** @type {import('esbuild').Plugin} */
+  const withoutOtherCommands = {
+    name: 'without-other-commands',
+    setup: (build) =>
+      build.onResolve({ filter: /commands/ }, ({ kind, importer }) =>
+        kind === 'dynamic-import' && basename(importer) === 'program.js' ? { external: true } : undefined,
+      ),
+  }
+  await esbuild.build({
+    absWorkingDir: dist,
+    entryPoints: ['cli/process.js'],
+    outfile: 'cli/store-commands.cjs',
+    bundle: true,
+    packages: 'external',
+    external: ['./server/node.js', './client/backup.js'],
+    plugins: [withoutOtherCommands],
+    platform: 'node',
+    format: 'cjs',
+    target: 'node20',
+    keepNames: true,
+    logLevel: 'error',
+  })
   await esbuild.stop()
 }
 

@@ -100,7 +100,8 @@ export function readCommandLine(args: readonly string[], program: Command): stri
   return [command.name(), ...options, '--', ...operands]
 }
 
-function partsOf(args: readonly string[], options: readonly Option[]): Part[] {
+/** Sorts the words of a command line into options and operands. */
+export function partsOf(args: readonly string[], options: readonly Option[]): Part[] {
   const parts: Part[] = []
   for (let at = 0; at < args.length; at++) {
     const word = args[at]!
@@ -130,7 +131,8 @@ function longName(name: string): string {
   return Object.hasOwn(ALIASES, name) ? ALIASES[name]! : name
 }
 
-function commandOf(parent: Command, name: string): Command | undefined {
+/** Finds a command by its long or short name. */
+export function commandOf(parent: Command, name: string): Command | undefined {
   return parent.commands.find((command) => command.name() === longName(name))
 }
 

@@ -1,11 +1,11 @@
-import { Command, CommanderError } from 'commander'
+import { Command, CommanderError, Help } from 'commander'
 import { commandIn, readCommandLine } from './command-line.ts'
 import { write, type CliContext, type Invocation } from './context.ts'
 import { ExitCode, explain, formatFailure } from './failure.ts'
 import { addGlobalOptions } from './global-options.ts'
 
 /** Adds a command to the program. */
-type AddCommand = (program: Command, invocation: Invocation) => void
+export type AddCommand = (program: Command, invocation: Invocation) => void
 
 /** The commands by their names. The file of each is loaded only when it is needed, so that `balsa get` starts fast. */
 export type Commands = Readonly<Record<string, () => Promise<AddCommand>>>
@@ -17,19 +17,24 @@ Examples:
   balsa cas greeting hello goodbye    balsa delete greeting
   echo hello | balsa put greeting -   balsa status
 
-Exit codes: 0 done, 1 not found or condition not met, 2 wrong usage, 3 unavailable, timed out or unknown.
-\`balsa help serve\` has those of a node.`
+Exit codes: 0 done, 1 not found or condition not met, 2 wrong usage,
+3 unavailable, timed out or unknown. \`balsa help serve\` has those of a node.`
 
 /**
  * Runs the program.
  * @param args the arguments without the names of Node and script
  * @param commands the available commands
+ * @param program has no commands yet
  * @returns the exit code. It never throws; errors are printed on standard error.
  */
-export async function run(args: readonly string[], context: CliContext, commands: Commands): Promise<number> {
+export async function run(
+  args: readonly string[],
+  context: CliContext,
+  commands: Commands,
+  program = newProgram(context),
+): Promise<number> {
   const invocation: Invocation = { context, exitCode: ExitCode.Ok }
   try {
-    const program = newProgram(context)
     const name = commandIn(args, program) ?? ''
     const load = Object.hasOwn(commands, name) ? commands[name] : undefined
     // The help and an unknown name need all of them.
@@ -53,11 +58,26 @@ export async function addCommands(
   for (const add of await Promise.all(Object.values(commands).map((load) => load()))) add(program, invocation)
 }
 
-function newProgram({ stdout, stderr, version }: CliContext): Command {
+/** Puts commands under a heading in the help. */
+export function group(heading: string, commands: Commands): Commands {
+  const grouped = Object.entries(commands).map(([name, load]) => {
+    const loadInGroup = async (): Promise<AddCommand> => {
+      const add = await load()
+      return (program, invocation) => add(program.commandsGroup(heading), invocation)
+    }
+    return [name, loadInGroup] as const
+  })
+  return Object.fromEntries(grouped)
+}
+
+/** The program with its global options, and without commands. */
+export function newProgram({ stdout, stderr, version }: CliContext): Command {
   const program = new Command('balsa')
     .description('A small, trustworthy key-value store replicated by Raft.')
     .version(version)
-    .configureHelp({ showGlobalOptions: true })
+    .commandsGroup('Help:')
+    .helpCommand('help [command]', 'show the arguments and options of a command')
+    .configureHelp({ showGlobalOptions: true, subcommandTerm, subcommandDescription })
     .showSuggestionAfterError()
     .addHelpText('after', EXAMPLES)
     .exitOverride()
@@ -69,6 +89,16 @@ function newProgram({ stdout, stderr, version }: CliContext): Command {
     })
   addGlobalOptions(program)
   return program
+}
+
+/** The list of all commands has only their names, so that most fit on one line. */
+function subcommandTerm(command: Command): string {
+  return command.parent?.parent ? new Help().subcommandTerm(command) : command.name()
+}
+
+/** What follows a semicolon is left to the command's own help. */
+function subcommandDescription(command: Command): string {
+  return command.parent?.parent ? command.description() : command.description().split(';')[0]!
 }
 
 function isHelp({ code }: CommanderError): boolean {

@@ -7,50 +7,78 @@ import { UsageError } from './failure.ts'
  * @throws UsageError if a quote is not closed or the line ends in a backslash
  */
 export function splitWords(line: string): string[] {
-  const words: string[] = []
-  let word: string | undefined
-  for (let at = 0; at < line.length; at++) {
-    const char = line[at]!
-    if (/\s/.test(char)) {
-      if (word !== undefined) words.push(word)
-      word = undefined
-    } else if (char === '#' && word === undefined) {
-      return words
-    } else if (char === "'" || char === '"') {
-      const quoted = readQuoted(line, at)
-      word = (word ?? '') + quoted.text
-      at = quoted.end
-    } else if (char === '\\') {
-      if (at + 1 >= line.length) throw new UsageError('the line ends in a backslash; write \\\\ for one')
-      word = (word ?? '') + line[++at]!
+  const { words, last, openQuote, quoteColumn, endsInBackslash } = readLine(line)
+  if (openQuote !== undefined) throw new UsageError(`the ${openQuote} in column ${quoteColumn} is not closed`)
+  if (endsInBackslash) throw new UsageError('the line ends in a backslash; write \\\\ for one')
+  return last === undefined ? words : [...words, last]
+}
+
+/** A line that may end in the middle of a word. */
+export interface TypedLine {
+  /** The words that a space has ended. */
+  readonly words: string[]
+  /** The word at the very end, if there is one. */
+  last?: string
+  /** The index at which that word begins, or would begin. */
+  lastAt: number
+  openQuote?: "'" | '"'
+  quoteColumn?: number
+  endsInBackslash?: boolean
+}
+
+/** Reads a line by the rules of `splitWords`, as far as it has been typed. */
+export function readLine(text: string): TypedLine {
+  const line: TypedLine = { words: [], lastAt: 0 }
+  for (let at = 0; at < text.length; at++) {
+    const char = text[at]!
+    if (line.openQuote === undefined && /\s/.test(char)) {
+      if (line.last !== undefined) line.words.push(line.last)
+      line.last = undefined
+      line.lastAt = at + 1
+      continue
+    }
+    if (char === '#' && line.last === undefined) break
+    line.last ??= ''
+    if (char === line.openQuote) {
+      line.openQuote = undefined
+    } else if (line.openQuote === undefined && (char === "'" || char === '"')) {
+      line.openQuote = char
+      line.quoteColumn = at + 1
+    } else if (char === '\\' && line.openQuote !== "'") {
+      const next = text[++at]
+      if (next === undefined) line.endsInBackslash = true
+      else line.last += line.openQuote === undefined ? next : (ESCAPES[next] ?? next)
     } else {
-      word = (word ?? '') + char
+      line.last += char
     }
   }
-  if (word !== undefined) words.push(word)
-  return words
+  return line
+}
+
+/**
+ * What must be typed after the line for its last word to become `word`, in bash or Balsa's shell. An open quote stays
+ * open. Undefined if the line ends in a backslash that this word does not need.
+ * @param word begins with the last word of the line, and has no control characters
+ */
+export function restOfWord(
+  { last = '', openQuote, endsInBackslash }: TypedLine,
+  word: string,
+): string | undefined {
+  const rest = escapeWithin(openQuote, word.slice(last.length))
+  if (!endsInBackslash) return rest
+  return rest.startsWith('\\') ? rest.slice(1) : undefined
+}
+
+function escapeWithin(openQuote: TypedLine['openQuote'], text: string): string {
+  if (openQuote === "'") return text.replaceAll("'", `'\\''`)
+  // Within double quotes, bash would keep the backslash that stops it from expanding `!`.
+  if (openQuote === '"') return text.replaceAll(/["$`\\]/g, '\\$&').replaceAll('!', '"\\!"')
+  return text.replaceAll(/[\s!"#$&'()*;<>?[\\\]^`{|}~]/g, '\\$&')
 }
 
 /** Quotes a word for a POSIX shell, if it needs quotes. */
 export function quote(word: string): string {
-  return /^[A-Za-z0-9_@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`
-}
-
-/** Reads from the quote at `start` to the closing one. `end` is the index of the closing quote. */
-function readQuoted(line: string, start: number): { text: string; end: number } {
-  const quote = line[start]!
-  let text = ''
-  for (let at = start + 1; at < line.length; at++) {
-    const char = line[at]!
-    if (char === quote) return { text, end: at }
-    if (char === '\\' && quote === '"' && at + 1 < line.length) {
-      const next = line[++at]!
-      text += ESCAPES[next] ?? next
-    } else {
-      text += char
-    }
-  }
-  throw new UsageError(`the ${quote} in column ${start + 1} is not closed`)
+  return /^[A-Za-z0-9_@%+=:,./-]+$/.test(word) ? word : `'${escapeWithin("'", word)}'`
 }
 
 const ESCAPES: Readonly<Record<string, string>> = Object.freeze({ n: '\n', t: '\t', r: '\r', '0': '\0' })

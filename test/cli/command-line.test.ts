@@ -19,6 +19,15 @@ describe('a command line', () => {
     assert.deepEqual(names, Object.keys(COMMANDS))
   })
 
+  it('lists the commands in groups, and leaves details to their own help', async () => {
+    const world = fakeWorld()
+    await world.run('--help')
+    assert.match(world.stdout.text, /^Read and write keys:\n +put [^]*^Manage a cluster:\n +status /m)
+    assert.doesNotMatch(world.stdout.text, /^Commands:|exits with/m)
+    await world.run('help', 'delete')
+    assert.match(world.stdout.text, /exits with 1/)
+  })
+
   const wrong: [string, string[], RegExp][] = [
     ['an unknown command in help', ['help', 'gte'], /unknown command 'gte'[^]*get/],
     ['an unknown part of a command in help', ['help', 'cluster', 'stop'], /unknown command 'stop'/],

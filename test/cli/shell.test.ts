@@ -1,12 +1,16 @@
 import assert from 'node:assert/strict'
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { describe, it } from 'node:test'
+import { PassThrough } from 'node:stream'
+import { after, before, describe, it } from 'node:test'
 import { UnavailableError } from '../../src/errors.ts'
 import { UsageError } from '../../src/cli/failure.ts'
 import { historyFile, loadHistory, saveHistory } from '../../src/cli/commands/shell.ts'
 import { splitWords } from '../../src/cli/shell-words.ts'
+import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
+import { until } from '../support/until.ts'
+import { realWorld } from './support/balsa.ts'
 import { entry, fakeWorld } from './support/fake-context.ts'
 
 describe('the words of a line', () => {
@@ -84,7 +88,7 @@ describe('balsa shell', () => {
   it('ends at exit, and knows help', async () => {
     const world = fakeWorld({ methods: store(), stdin: 'help\nexit\nput a 1\n' })
     assert.equal(await world.run('shell'), 0)
-    assert.match(world.stdout.text, /put .*pairs[^]*ctrl-D/)
+    assert.match(world.stdout.text, /keys:\n +put +set a key[^]*members[^]*ctrl-D/)
     assert.equal(world.calls.length, 0)
   })
 
@@ -105,6 +109,14 @@ describe('balsa shell', () => {
     assert.equal(world.stdout.text, '{"revision":0,"entries":[null]}\n'.repeat(2))
   })
 
+  it('refuses a line that is meant for another cluster or user', async () => {
+    const stdin = 'put a 1 --endpoints h:2\nput a 1 --user ada:secret\nput a 1 --endpoints h:1\n'
+    const world = fakeWorld({ methods: store(), stdin })
+    assert.equal(await world.run('shell', '--endpoints', 'h:1'), 2)
+    assert.equal(world.stderr.text.match(/start another one/g)?.length, 2)
+    assert.equal(world.calls.length, 1)
+  })
+
   it('knows neither serve nor itself', async () => {
     const world = fakeWorld({ methods: store(), stdin: 'serve\nshell\n' })
     assert.equal(await world.run('shell'), 2)
@@ -119,7 +131,70 @@ describe('balsa shell', () => {
   })
 })
 
+describe('balsa shell with a cluster', () => {
+  let cluster: LiveCluster
+  let revision: number
+  before(async () => {
+    cluster = await LiveCluster.start(temporaryFolder(), 1, 'shell')
+    revision = (await cluster.client.put('my city', 'London')).revision
+  })
+  after(() => cluster[Symbol.asyncDispose]())
+  const shell = () => ['shell', '--endpoints', cluster.addresses.join(), '--time-out', '30s']
+
+  it('takes the commands that manage it, also those with connections of their own', async () => {
+    const file = join(temporaryFolder(), 'backup')
+    const world = realWorld({ stdin: `health\nmembers\nrole add readers\nrole\nbackup '${file}'\n` })
+    assert.equal(await world.run(...shell()), 0, world.stderr.text)
+    assert.match(world.stdout.text, / SERVING[^]*n1[^]*readers/)
+    assert.ok((await stat(file)).size > 0)
+  })
+
+  it('completes at a terminal, and outlives a command that ctrl-C ends', async () => {
+    const stdin = Object.assign(new PassThrough(), { isTTY: true })
+    const world = realWorld({ stdin, env: { HOME: temporaryFolder() } })
+    world.stdout.isTTY = true
+    const shows = (pattern: RegExp) =>
+      until(`${pattern}`, () => pattern.test(world.stdout.text), { evidence: () => world.stdout.text })
+    // Readline looks at the real environment, and edits no lines on a dumb terminal.
+    process.env.TERM = 'xterm'
+    const ended = world.run(...shell())
+    await shows(/balsa> /)
+    stdin.write('wat\t')
+    await shows(/watch /)
+    stdin.write('my\t')
+    await shows(/my\\ city /)
+    stdin.write(`--from-revision ${revision}\r`)
+    await shows(/London/)
+    world.signals.emit('SIGINT')
+    await shows(/London[^]*balsa> /)
+    stdin.write('get "my city"\rexit\r')
+    assert.equal(await ended, 0)
+    assert.match(world.stdout.text, /London[^]*London/)
+    assert.equal(world.stderr.text, '')
+  })
+
+  it('ends a script at a signal, after its command has cleaned up', async () => {
+    const world = realWorld({ stdin: 'elect boss\nput boss/late 1\n' })
+    const ended = world.run(...shell())
+    await world.stdout.waitFor(/elected/)
+    world.signals.emit('SIGTERM')
+    assert.equal(await ended, 143)
+    assert.equal(await cluster.client.count({ prefix: 'boss/' }), 0)
+  })
+})
+
 describe('the history of the shell', () => {
+  it('leaves out passwords and tokens', () => {
+    const path = historyFile({ HOME: temporaryFolder() })
+    saveHistory(path, [
+      'user add ada x',
+      'user --json password ada x',
+      'get a --token=x',
+      'user grant ada root',
+    ])
+    assert.deepEqual(loadHistory(path), ['user grant ada root'])
+  })
+
   it('is kept oldest first, readable by its owner alone, and loaded newest first', async () => {
     const home = temporaryFolder()
     const path = historyFile({ XDG_STATE_HOME: join(home, 'state') })

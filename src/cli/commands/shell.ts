@@ -1,123 +1,230 @@
-import { createInterface, type Interface } from 'node:readline'
-import { Command } from 'commander'
+import { createInterface, type CompleterResult } from 'node:readline'
+import type { Command } from 'commander'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { Readable } from 'node:stream'
-import { write, type CliClient, type CliContext, type Invocation } from '../context.ts'
-import { ExitCode, explain, formatFailure } from '../failure.ts'
+import { PassThrough, Readable } from 'node:stream'
+import { ReadStream } from 'node:tty'
+import { isDeepStrictEqual } from 'node:util'
+import { candidatesFor, filesFor } from '../completion/candidates.ts'
+import { write, type CliClient, type CliContext } from '../context.ts'
+import { ExitCode, explain, formatFailure, UsageError } from '../failure.ts'
 import { globalOptions, type GlobalOptions } from '../global-options.ts'
-import { addCommands, run } from '../run.ts'
-import { splitWords } from '../shell-words.ts'
+import { type AddCommand, addCommands, type Commands, newProgram, run } from '../run.ts'
+import { readLine, restOfWord, splitWords } from '../shell-words.ts'
+import { InterruptedError, SIGNALS } from '../signals.ts'
 import { textPieces } from '../text-input.ts'
 import { colours } from '../terminal.ts'
-import { STORE_COMMANDS } from './store.ts'
 
-/** `balsa shell`: a prompt that uses one client for all lines. After an error it reads the next line. */
-export function addShell(program: Command, invocation: Invocation): void {
-  const command = program
-    .command('shell')
-    .description('a prompt for the commands that read and write keys')
-    .action(async () => {
-      const options = globalOptions(command, invocation.context.env)
-      const { endpoints, timeoutMs, tls, login } = options
-      const client = await invocation.context.connect({ endpoints, timeoutMs, tls, login })
-      try {
-        invocation.exitCode = await shell(invocation.context, client, options)
-      } finally {
-        await client.close()
-      }
+/** `balsa shell`: a prompt for these commands that uses one client for all lines. After an error it reads the next line. */
+export function shellOf(commands: Commands): AddCommand {
+  return (program, invocation) => {
+    program
+      .command('shell')
+      .description('type commands for a cluster at a prompt; tab completes, ctrl-C ends a command')
+      .action(async () => {
+        const { context } = invocation
+        await using shell = new Shell(program, context, commands)
+        if (context.stdin.isTTY === true && context.stdout.isTTY === true) await shell.runAtTerminal()
+        else invocation.exitCode = await shell.runScript()
+      })
+  }
+}
+
+class Shell {
+  /** Has the options that the shell was started with. */
+  readonly #program: Command
+  readonly #context: CliContext
+  readonly #commands: Commands
+  readonly #options: GlobalOptions
+  #client: Promise<CliClient> | undefined
+
+  constructor(program: Command, context: CliContext, commands: Commands) {
+    this.#program = program
+    this.#context = context
+    this.#commands = commands
+    this.#options = globalOptions(program, context.env)
+  }
+
+  /** Runs the lines of standard input. Resolves to the last exit code that was not 0, so that a script notices errors. */
+  async runScript(): Promise<number> {
+    const lines = createInterface({ input: Readable.from(textPieces('-', this.#context)) })
+    let failed: number = ExitCode.Ok
+    for await (const line of lines) {
+      const code = await this.#runUntilSignal(line)
+      if (code === 'exit') break
+      if (code !== ExitCode.Ok) failed = code
+    }
+    lines.close()
+    return failed
+  }
+
+  /** Prompts for lines until `exit` or ctrl-D. */
+  async runAtTerminal(): Promise<void> {
+    const { stdin, stdout, env, version } = this.#context
+    await write(stdout, `Balsa ${version}, ${this.#options.endpoints.join(', ')}. Type help or exit.\n`)
+    const historyPath = historyFile(env)
+    const lines = createInterface({
+      input: stdin,
+      output: stdout,
+      terminal: true,
+      prompt: colours(this.#context).strong('balsa> '),
+      history: loadHistory(historyPath),
+      historySize: MOST_LINES,
+      removeHistoryDuplicates: true,
+      completer: (text: string, done: (error: Error | null, result?: CompleterResult) => void) =>
+        void this.#complete(text).then((result) => done(null, result), done),
     })
-}
-
-/**
- * Reads lines until `exit` or the end of input.
- * @returns 0 at a terminal; else the last exit code that was not 0, so that a script notices errors
- */
-async function shell(context: CliContext, client: CliClient, options: GlobalOptions): Promise<number> {
-  const atTerminal = context.stdin.isTTY === true && context.stdout.isTTY === true
-  const historyPath = historyFile(context.env)
-  const lines = createInterface({
-    input: atTerminal ? context.stdin : Readable.from(textPieces('-', context)),
-    ...(atTerminal ? { output: context.stdout, terminal: true, history: loadHistory(historyPath) } : {}),
-    prompt: colours(context).strong('balsa> '),
-    historySize: 1000,
-    removeHistoryDuplicates: true,
-  })
-  if (atTerminal) {
+    let isOpen = true
+    lines.on('close', () => (isOpen = false))
     lines.on('history', (history: string[]) => saveHistory(historyPath, history))
-    await write(
-      context.stdout,
-      `Balsa ${context.version}, ${options.endpoints.join(', ')}. Type help or exit.\n`,
-    )
-  }
-  let failed: number = ExitCode.Ok
-  const inner = { ...context, shellClient: client }
-  for await (const line of prompted(lines, atTerminal)) {
-    const code = await runLine(line, inner, options)
-    if (code === 'exit') break
-    if (code !== ExitCode.Ok) failed = code
-  }
-  lines.close()
-  if (atTerminal) await write(context.stdout, '\n')
-  return atTerminal ? ExitCode.Ok : failed
-}
-
-/** Yields the lines. At a terminal it shows a prompt before each, and ctrl-C discards the line, as in other shells. */
-async function* prompted(lines: Interface, atTerminal: boolean): AsyncGenerator<string> {
-  if (atTerminal) {
+    // Ctrl-C discards the line, as in other shells.
     lines.on('SIGINT', () => {
       lines.write(null, { ctrl: true, name: 'e' })
       lines.write(null, { ctrl: true, name: 'u' })
     })
     lines.prompt()
-  }
-  for await (const line of lines) {
-    yield line
-    if (atTerminal) lines.prompt()
-  }
-}
-
-async function runLine(line: string, context: CliContext, options: GlobalOptions): Promise<number | 'exit'> {
-  try {
-    const words = splitWords(line)
-    if (words.length === 0) return ExitCode.Ok
-    if (words[0] === 'exit' || words[0] === 'quit') return 'exit'
-    if (words[0] === 'help' && words.length === 1) {
-      await write(context.stdout, await helpText(context))
-      return ExitCode.Ok
+    for await (const line of lines) {
+      // The command gets the terminal: ctrl-C is a signal again, and a program under `lock` can read what is typed.
+      if (isOpen) lines.pause()
+      if (stdin instanceof ReadStream) stdin.setRawMode(false)
+      if ((await this.#runUntilSignal(line, 'SIGINT')) === 'exit') break
+      if (!isOpen) continue
+      if (stdin instanceof ReadStream) stdin.setRawMode(true)
+      lines.prompt()
     }
-    return await run([...shellOptions(options), ...words], context, STORE_COMMANDS)
-  } catch (error) {
-    const failure = explain(error)
-    await write(context.stderr, formatFailure(failure, options.json))
-    return failure.exitCode
+    lines.close()
+    await write(stdout, '\n')
   }
-}
 
-/** The commands of the shell, with what they do. */
-async function helpText(context: CliContext): Promise<string> {
-  const program = new Command()
-  await addCommands(program, { context, exitCode: ExitCode.Ok }, STORE_COMMANDS)
-  const help = program.createHelp()
-  const width = help.padWidth(program, help)
-  const lines = program.commands.map((command) =>
-    help.formatItem(help.subcommandTerm(command), width, help.subcommandDescription(command), help),
-  )
-  const more = [
-    'help, or get --help and so on for details; exit, or ctrl-D',
-    'Put words with spaces in quotes: put greeting "hello world"',
-  ]
-  return [...lines, ...more, ''].join('\n')
-}
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#disconnect()
+  }
 
-/** The shell's own options. They apply to every line that does not override them. */
-function shellOptions({ json, timeoutMs, isPatient, consistency }: GlobalOptions): string[] {
-  const timeOut = isPatient ? ['--time-out', `${timeoutMs}ms`] : []
-  return [...timeOut, '--consistency', consistency, ...(json ? ['--json'] : [])]
+  /**
+   * Runs a line. If its command listens for a signal, it may clean up first.
+   * @param survived the signal that ends only the command
+   * @throws InterruptedError after any other signal
+   */
+  async #runUntilSignal(line: string, survived?: string): Promise<number | 'exit'> {
+    const { signals, stdout } = this.#context
+    let fatal: InterruptedError | undefined
+    let abandon: (code: 'exit') => void
+    const abandoned = new Promise<'exit'>((resolve) => (abandon = resolve))
+    const listeners = [...SIGNALS, 'SIGHUP'].map((name) => {
+      const withoutCommand = signals.listenerCount(name) + 1
+      const heard = (): void => {
+        if (name === survived) void write(stdout, '\n')
+        else fatal = new InterruptedError(name)
+        if (signals.listenerCount(name) > withoutCommand) return
+        if (fatal !== undefined) abandon('exit')
+        else void this.#disconnect()
+      }
+      signals.on(name, heard)
+      return { name, heard }
+    })
+    const code = await Promise.race([this.#run(line), abandoned])
+    for (const { name, heard } of listeners) signals.off(name, heard)
+    if (fatal !== undefined) throw fatal
+    return code
+  }
+
+  async #run(line: string): Promise<number | 'exit'> {
+    const { json } = this.#options
+    try {
+      const words = splitWords(line)
+      if (words.length === 0) return ExitCode.Ok
+      if (words[0] === 'exit' || words[0] === 'quit') return 'exit'
+      if (words[0] === 'help' && words.length === 1) {
+        await write(this.#context.stdout, await this.#helpText())
+        return ExitCode.Ok
+      }
+      const args = json ? ['--json', ...words] : words
+      return await run(args, await this.#lineContext(), this.#commands, this.#lineProgram())
+    } catch (error) {
+      const failure = explain(error)
+      await write(this.#context.stderr, formatFailure(failure, json))
+      return failure.exitCode
+    }
+  }
+
+  async #lineContext(): Promise<CliContext> {
+    const { endpoints, timeoutMs, tls, login } = this.#options
+    this.#client ??= this.#context.connect({ endpoints, timeoutMs, tls, login })
+    const client = this.#client
+    const { stderr } = this.#context
+    const isInterrupted = () => this.#client !== client
+    return {
+      ...this.#context,
+      shellClient: await client,
+      // After ctrl-C, the command would only complain that its client is closed.
+      get stderr() {
+        return isInterrupted() ? new PassThrough().resume() : stderr
+      },
+    }
+  }
+
+  /** Ends all calls and watches. The next line connects again. */
+  async #disconnect(): Promise<void> {
+    const client = this.#client
+    this.#client = undefined
+    await (await client)?.close()
+  }
+
+  /** A program with the shell's own options. A line may override all but those that the client was made with. */
+  #lineProgram(): Command {
+    const program = newProgram(this.#context)
+    for (const [name, value] of Object.entries(this.#program.opts()))
+      program.setOptionValueWithSource(name, value, this.#program.getOptionValueSource(name))
+    return program.hook('preAction', () => {
+      const given = globalOptions(program, this.#context.env)
+      const fixed = ['endpoints', 'tls', 'login'] as const
+      if (fixed.every((name) => isDeepStrictEqual(given[name], this.#options[name]))) return
+      throw new UsageError(
+        'a shell keeps its endpoints, certificates and user: start another one with these options',
+      )
+    })
+  }
+
+  async #complete(text: string): Promise<CompleterResult> {
+    const line = readLine(text)
+    const { words, last = '', openQuote = '' } = line
+    const found = await candidatesFor(
+      words,
+      last,
+      await this.#lineContext(),
+      this.#commands,
+      this.#lineProgram(),
+    )
+    const whole = (found === 'files' ? await filesFor(last) : found).map(({ word }) => word)
+    if (words.length === 0 && 'exit'.startsWith(last)) whole.push('exit')
+    const typed = text.slice(line.lastAt)
+    const end = whole.length === 1 && !whole[0]!.endsWith('/') ? `${openQuote} ` : ''
+    return [whole.flatMap((word) => restOfWord(line, word) ?? []).map((rest) => typed + rest + end), typed]
+  }
+
+  /** The commands of the shell in their groups, with what they do. */
+  async #helpText(): Promise<string> {
+    const program = newProgram(this.#context)
+    await addCommands(program, { context: this.#context, exitCode: ExitCode.Ok }, this.#commands)
+    const help = program.createHelp()
+    const width = help.longestSubcommandTermLength(program, help)
+    const lines = program.commands.flatMap((command, at, all) => [
+      ...(command.helpGroup() === all[at - 1]?.helpGroup() ? [] : [command.helpGroup()]),
+      help.formatItem(command.name(), width, help.subcommandDescription(command), help),
+    ])
+    const more = [
+      'help get, and so on, for details; tab completes; exit, or ctrl-D',
+      'Put words with spaces in quotes: put greeting "hello world"',
+    ]
+    return [...lines, '', ...more, ''].join('\n')
+  }
 }
 
 const MOST_LINES = 1000
+
+/** Matches the lines that may have a password or token. They are not saved. */
+const HAS_SECRET = /(?:^|\s)(?:user\s(?:.*\s)?(?:add|password)\s|--(?:user|token)[\s=])/
 
 /** The path of the shell's history file: in XDG_STATE_HOME if that is set, else in the home directory. */
 export function historyFile(env: Readonly<Record<string, string | undefined>>): string {
@@ -139,7 +246,11 @@ export function loadHistory(path: string): string[] {
 export function saveHistory(path: string, lines: readonly string[]): void {
   try {
     mkdirSync(dirname(path), { recursive: true })
-    const text = lines.slice(0, MOST_LINES).reverse().join('\n')
+    const text = lines
+      .filter((line) => !HAS_SECRET.test(line))
+      .slice(0, MOST_LINES)
+      .reverse()
+      .join('\n')
     // Values may be secrets, so only the owner may read the file.
     writeFileSync(path, `${text}\n`, { mode: 0o600 })
   } catch {

@@ -1,6 +1,6 @@
 import type { Commands } from '../run.ts'
 
-/** The commands that read and write the store. The shell has them, too. */
+/** The commands that read and write keys. The build puts them into one file, so that they start fast. */
 export const STORE_COMMANDS: Commands = Object.freeze({
   put: async () => (await import('./put.ts')).addPut,
   get: async () => (await import('./get.ts')).addGet,
@@ -10,7 +10,4 @@ export const STORE_COMMANDS: Commands = Object.freeze({
   delete: async () => (await import('./delete.ts')).addDelete,
   cas: async () => (await import('./cas.ts')).addCas,
   transaction: async () => (await import('./transaction.ts')).addTransaction,
-  compact: async () => (await import('./compact.ts')).addCompact,
-  status: async () => (await import('./status.ts')).addStatus,
-  'transfer-leader': async () => (await import('./transfer-leader.ts')).addTransferLeader,
 })

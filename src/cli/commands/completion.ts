@@ -1,0 +1,56 @@
+import { homedir } from 'node:os'
+import { Argument, Option } from 'commander'
+import { candidatesFor } from '../completion/candidates.ts'
+import { SCRIPTS } from '../completion/scripts.ts'
+import { type CliContext, print } from '../context.ts'
+import type { AddCommand, Commands } from '../run.ts'
+import { readLine, restOfWord, type TypedLine } from '../shell-words.ts'
+
+type ShellName = keyof typeof SCRIPTS
+
+const SET_UP = `
+Add one line to the file that your shell reads when it starts:
+  ~/.bashrc                    eval "$(balsa completion bash)"
+  ~/.zshrc, after compinit     eval "$(balsa completion zsh)"
+  ~/.config/fish/config.fish   balsa completion fish | source`
+
+/** `balsa completion SHELL`: prints a script that completes these commands. With `--line`, answers that script. */
+export function completionOf(commands: Commands): AddCommand {
+  return (program, { context }) => {
+    program
+      .command('completion')
+      .description('print a completion script for bash, zsh or fish; it completes commands, options and keys')
+      .addArgument(new Argument('<shell>', 'the shell that you use').choices(Object.keys(SCRIPTS)))
+      .addOption(new Option('--line <text>', 'the command line up to the cursor').hideHelp())
+      .addHelpText('after', SET_UP)
+      .action(async (shell: ShellName, { line }: { readonly line?: string }) => {
+        const text =
+          line === undefined ? SCRIPTS[shell] : await answer(shell, readLine(line), context, commands)
+        await print(context.stdout, text)
+      })
+  }
+}
+
+async function answer(
+  shell: ShellName,
+  line: TypedLine,
+  context: CliContext,
+  commands: Commands,
+): Promise<string> {
+  // The shell has not yet expanded `--tls-ca ~/ca.pem`.
+  const before = line.words.slice(1).map((word) => (word.startsWith('~/') ? homedir() + word.slice(1) : word))
+  const found = await candidatesFor(before, line.last ?? '', context, commands)
+  if (found === 'files') return 'files\n'
+  const lines = found.flatMap(({ word, description }) => {
+    if (shell === 'bash') return forBash(line, word) ?? []
+    return description ? `${word}\t${description.replaceAll(/\s+/g, ' ')}` : word
+  })
+  return ['words', ...lines, ''].join('\n')
+}
+
+/** Bash quotes nothing, and has its own idea of where a word begins. So it is told what to append. */
+function forBash(line: TypedLine, word: string): string | undefined {
+  const rest = restOfWord(line, word)
+  // It closes an open quote, unless the last character looks as if it had done so.
+  return line.openQuote !== undefined && rest?.endsWith(line.openQuote) ? rest + line.openQuote : rest
+}

@@ -1,0 +1,170 @@
+import { isUtf8 } from 'node:buffer'
+import { readdir } from 'node:fs/promises'
+import type { Command, Option } from 'commander'
+import { commandIn, commandOf, partsOf } from '../command-line.ts'
+import type { CliContext } from '../context.ts'
+import { ExitCode } from '../failure.ts'
+import { globalOptions } from '../global-options.ts'
+import { addCommands, type Commands, newProgram } from '../run.ts'
+
+/** What the word under the cursor can become. One that ends in `/` is a folder, and gets no space after it. */
+export interface Candidate {
+  readonly word: string
+  readonly description?: string
+}
+
+/** What belongs at a place in a command line. */
+type Expected = readonly Candidate[] | 'keys' | 'files'
+
+/** Operands are recognised by their names in the help, so a new command completes without further ado. */
+const KEY_NAMES = /^(?:keys?|prefix|from|to)$/
+const FILE_NAMES = /^(?:file|dir|folder|path)\b/
+
+/** Time limit for the keys unless the line gives one, in milliseconds. The prompt is frozen meanwhile. */
+const KEYS_MS = 500
+const MOST_KEYS = 500
+
+/** Characters that a terminal would obey, or that the command line refuses. */
+const UNTYPABLE = /[\p{Cc}\p{Bidi_Control}\u2028\u2029\uFFFD]/u
+
+/**
+ * Completes a word of a command line. It never runs the command.
+ * @param before the words before it, without `balsa`
+ * @param typed its beginning
+ * @returns 'files' if it names a file, which shells complete best themselves
+ */
+export async function candidatesFor(
+  before: readonly string[],
+  typed: string,
+  context: CliContext,
+  commands: Commands,
+  program = newProgram(context),
+): Promise<readonly Candidate[] | 'files'> {
+  const isHelp = commandIn(before, program) === 'help'
+  const takesOptions = !before.includes('--')
+  // `--prefix=a` is completed like `--prefix a`.
+  const [lead = '', flag] = (takesOptions ? /^(--[^=]+)=/.exec(typed) : null) ?? []
+  const start = typed.slice(lead.length)
+  const words = [...(isHelp ? before.toSpliced(before.indexOf('help'), 1) : before), ...(flag ? [flag] : [])]
+
+  const name = commandIn(words, program)
+  const needed = Object.entries(commands).filter(([each]) =>
+    name === undefined ? each.startsWith(typed) : each === name,
+  )
+  await addCommands(program, { context, exitCode: ExitCode.Ok }, Object.fromEntries(needed))
+
+  const { command, options, operands, awaitsValue } = placeAfter(words, program)
+  let expected: Expected = []
+  let subcommands: Candidate[] = []
+  if (awaitsValue !== undefined) expected = valuesOf(awaitsValue)
+  else if (takesOptions && typed.startsWith('-')) expected = flagsOf(options)
+  else {
+    if (operands === 0) subcommands = subcommandsOf(command).filter(({ word }) => word.startsWith(typed))
+    if (!isHelp) expected = operandOf(command, operands)
+  }
+
+  // `backup` takes a file or a subcommand.
+  if (expected === 'files') return typed !== '' && subcommands.length > 0 ? subcommands : 'files'
+  if (expected === 'keys') {
+    // No cluster, no right to read or a wrong option: the command will say so, but a prompt is no place for it.
+    const keys = await keysFor(start, words, program, context).catch(() => [])
+    // Whoever names a key `--prefix` must not make it an option of somebody else's `delete`.
+    expected = keys.filter(({ word }) => !takesOptions || !word.startsWith('-'))
+  }
+  return matching([...subcommands, ...expected], start).map((each) => ({ ...each, word: lead + each.word }))
+}
+
+/** Completes the name of a file. */
+export async function filesFor(typed: string): Promise<Candidate[]> {
+  const folder = typed.slice(0, typed.lastIndexOf('/') + 1)
+  const entries = await readdir(folder || '.', { withFileTypes: true }).catch(() => [])
+  const files = entries.map((entry) => ({ word: folder + entry.name + (entry.isDirectory() ? '/' : '') }))
+  return matching(files, typed)
+}
+
+function matching(candidates: readonly Candidate[], typed: string): Candidate[] {
+  return candidates.filter(({ word }) => word.startsWith(typed) && !UNTYPABLE.test(word))
+}
+
+interface Place {
+  /** The innermost command so far. */
+  readonly command: Command
+  /** Its options, and those of the commands around it. */
+  readonly options: readonly Option[]
+  /** How many operands it has been given. */
+  readonly operands: number
+  readonly awaitsValue: Option | undefined
+}
+
+function placeAfter(words: readonly string[], program: Command): Place {
+  const options: Option[] = []
+  for (let command = program, depth = 0; ; depth++) {
+    options.push(...command.createHelp().visibleOptions(command))
+    const parts = partsOf(words, options)
+    const operands = parts.flatMap((part) => (part.flag === undefined ? part.words : [])).slice(depth)
+    const inner = commandOf(command, operands[0] ?? '')
+    if (inner === undefined) {
+      const last = parts.at(-1)
+      const awaitsValue = last?.lacksValue
+        ? options.find(({ long, short }) => [long, short].includes(last.flag))
+        : undefined
+      return { command, options, operands: operands.length, awaitsValue }
+    }
+    command = inner
+  }
+}
+
+function subcommandsOf(command: Command): Candidate[] {
+  const help = command.createHelp()
+  return help
+    .visibleCommands(command)
+    .map((each) => ({ word: each.name(), description: help.subcommandDescription(each) }))
+}
+
+function flagsOf(options: readonly Option[]): Candidate[] {
+  const byFlag = new Map(options.map(({ long, short, description }) => [(long ?? short)!, description]))
+  return Array.from(byFlag, ([word, description]) => ({ word, description }))
+}
+
+function valuesOf({ long, flags, argChoices }: Option): Expected {
+  return long === '--prefix' ? 'keys' : expectedFor(/<(.*)>/.exec(flags)?.[1] ?? '', argChoices)
+}
+
+function operandOf({ registeredArguments: all }: Command, index: number): Expected {
+  const argument = all[index] ?? all.find(({ variadic }) => variadic)
+  if (argument === undefined) return []
+  if (argument.name() === 'pairs') return index % 2 === 0 ? 'keys' : []
+  return expectedFor(argument.name(), argument.argChoices)
+}
+
+function expectedFor(name: string, choices: readonly string[] | undefined): Expected {
+  if (KEY_NAMES.test(name)) return 'keys'
+  if (FILE_NAMES.test(name)) return 'files'
+  return (choices ?? (name.includes('|') ? name.split('|') : [])).map((word) => ({ word }))
+}
+
+/** The keys with a prefix, each up to the next `/`. Asks the cluster that the words name, as the user that they name. */
+async function keysFor(
+  prefix: string,
+  words: readonly string[],
+  program: Command,
+  context: CliContext,
+): Promise<Candidate[]> {
+  if (words.includes('--hex') || words.includes('--base64')) return []
+  program.parseOptions([...words])
+  const { endpoints, tls, login, isPatient, timeoutMs: givenMs } = globalOptions(program, context.env)
+  const timeoutMs = isPatient ? givenMs : KEYS_MS
+  const client = context.shellClient ?? (await context.connect({ endpoints, timeoutMs, tls, login }))
+  try {
+    // A stale read needs no leader.
+    const options = { timeoutMs, consistency: 'stale' } as const
+    const keys: Uint8Array[] = []
+    for await (const { key } of client.list(prefix, { ...options, limit: MOST_KEYS })) keys.push(key)
+    // A shell inserts what all candidates begin with. With the last key among them, that holds for those left out, too.
+    if (keys.length === MOST_KEYS)
+      for await (const key of client.keys({ prefix }, { ...options, limit: 1, reverse: true })) keys.push(key)
+    return keys.filter((key) => isUtf8(key)).map((key) => ({ word: Buffer.from(key).toString() }))
+  } finally {
+    if (client !== context.shellClient) await client.close()
+  }
+}

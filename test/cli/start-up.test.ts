@@ -1,0 +1,52 @@
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { cpSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, it } from 'node:test'
+import { fileURLToPath } from 'node:url'
+import { promisify } from 'node:util'
+import { newProgram } from '../../src/cli/run.ts'
+import { LiveCluster } from '../support/live-cluster.ts'
+import { temporaryFolder } from '../support/temporary-folder.ts'
+import { fakeWorld } from './support/fake-context.ts'
+
+const ROOT = fileURLToPath(new URL('../../', import.meta.url))
+const BUNDLE = 'dist/cli/store-commands.cjs'
+
+describe('the start of put and get', () => {
+  it('needs three files of the build, and one package', async () => {
+    const place = temporaryFolder()
+    const needed = [
+      'dist/cli/main.js',
+      'dist/cli/commands/store.js',
+      BUNDLE,
+      'package.json',
+      'node_modules/commander',
+    ]
+    for (const path of needed)
+      cpSync(join(ROOT, path), join(place, path), { recursive: true, dereference: true })
+    await using cluster = await LiveCluster.start(temporaryFolder(), 1, 'start-up')
+    const start = [join(place, 'dist/cli/main.js'), '--endpoints', cluster.addresses.join(), '--time-out=30s']
+    const balsa = (...args: string[]) => promisify(execFile)(process.execPath, [...start, ...args])
+    await balsa('--json', 'put', 'city', 'London')
+    assert.equal((await balsa('get', 'city')).stdout, 'London\n')
+  })
+
+  it('reads no code of a node', () => {
+    const bundle = readFileSync(join(ROOT, BUNDLE), 'utf8')
+    const modules = Array.from(bundle.matchAll(/^\/\/ (\S+\.js)$/gm), ([, path]) => path!)
+    assert.ok(modules.includes('client/client.js'))
+    assert.deepEqual(
+      modules.filter((path) => /^(?:server|services|replica|etcd|tools)\//.test(path)),
+      [],
+    )
+  })
+
+  it('knows which global options take no value, as main.ts assumes', () => {
+    const switches = newProgram(fakeWorld().context).options.filter(({ required }) => !required)
+    assert.deepEqual(
+      switches.map(({ long }) => long),
+      ['--version', '--json'],
+    )
+  })
+})
