@@ -33,6 +33,11 @@ export function systemClock(options: { keepAlive?: boolean } = {}): Clock {
   }
 }
 
+/** Like the global function, which Jest's fake timers replace and no module of Node exports. */
+export function queueMicrotask(run: () => void): void {
+  void Promise.resolve().then(run)
+}
+
 /** Waits for `done`, but not longer than this time. Rejects if `done` does. */
 export async function atMost(clock: Clock, milliseconds: number, done: Promise<void>): Promise<void> {
   await new Promise<void>((resolve, reject) => {

@@ -1,3 +1,4 @@
+import { queueMicrotask } from '../../clock.ts'
 import { ErrorCode, Flag, FrameType, MAX_FRAME_BYTES, uint32 } from './frames.ts'
 import type { Headers } from './headers.ts'
 import type { Sender, Sending, Sent } from './sending.ts'
