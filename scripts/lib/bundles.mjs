@@ -1,4 +1,4 @@
-import { existsSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 
 /**
@@ -10,16 +10,47 @@ import { basename, join } from 'node:path'
  * @param {'cjs' | 'esm'} format
  */
 export async function bundleClient(dist, file, format) {
+  await bundle(dist, { entryPoints: ['index.js'], outfile: file, format })
+}
+
+/**
+ * Bundles both halves of `balsa/testing`. The thread of the nodes starts a quarter of a second sooner from one file. The test's
+ * half becomes CommonJS for Jest, and shares the client library with `require('balsa')`.
+ *
+ * @param {string} dist
+ */
+export async function bundleTesting(dist) {
+  await bundle(dist, {
+    entryPoints: ['testing/host.js'],
+    outfile: 'testing/host.bundle.js',
+    format: 'esm',
+    packages: 'external',
+  })
+  const library = { path: '../index.cjs', external: true }
+  await bundle(dist, {
+    entryPoints: ['testing/index.js'],
+    outfile: 'testing/index.cjs',
+    format: 'cjs',
+    define: { 'import.meta.dirname': '__dirname' },
+    plugins: [
+      { name: 'library', setup: (it) => it.onResolve({ filter: /^\.\.\/index\.js$/ }, () => library) },
+    ],
+  })
+}
+
+/**
+ * @param {string} dist
+ * @param {import('esbuild').BuildOptions} options
+ */
+async function bundle(dist, options) {
   // Not there before the packages are installed.
   const esbuild = await import('esbuild')
   await esbuild.build({
     // Names the sources in comments relative to it, so that each build makes the same file.
     absWorkingDir: dist,
-    entryPoints: ['index.js'],
-    outfile: file,
+    ...options,
     bundle: true,
     platform: 'node',
-    format,
     target: 'node20',
     // So that errors have the same names as elsewhere.
     keepNames: true,
@@ -80,9 +111,11 @@ export async function bundleTypes(root) {
   const { generateDtsBundle } = await import('dts-bundle-generator')
   const dist = join(root, 'dist')
   const entry = { filePath: join(dist, 'index.d.ts'), output: { noBanner: true } }
-  const [bundle = ''] = generateDtsBundle([entry], { preferredConfigPath: join(root, 'tsconfig.build.json') })
+  const [joined = ''] = generateDtsBundle([entry], { preferredConfigPath: join(root, 'tsconfig.build.json') })
   // Private fields would make the types of each copy strangers to those of the others: of `balsa` and `balsa-client`, for one.
-  const types = `/// <reference types="node" />\n${bundle.replaceAll(/^\s*#private;\n/gm, '')}`
+  const types = `/// <reference types="node" />\n${joined.replaceAll(/^\s*#private;\n/gm, '')}`
+  const testing = readFileSync(join(dist, 'testing', 'index.d.ts'), 'utf8')
+  writeFileSync(join(dist, 'testing', 'index.d.cts'), testing.replace('../index.ts', '../index.cjs'))
   for (const name of ['index.d.ts', 'index.d.cts']) writeFileSync(join(dist, name), types)
   return true
 }

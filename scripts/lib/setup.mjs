@@ -16,7 +16,7 @@ import {
 } from 'node:fs'
 import { constants } from 'node:os'
 import { join } from 'node:path'
-import { bundleClient, bundleStoreCommands, bundleTypes, hasTypes } from './bundles.mjs'
+import { bundleClient, bundleStoreCommands, bundleTesting, bundleTypes, hasTypes } from './bundles.mjs'
 import { takeLock } from './lock.mjs'
 
 /** How long what erased.mjs has kept stays: of a file that changed it is of no use any more. */
@@ -240,6 +240,7 @@ async function build(root) {
   }
   await bundleClient(join(root, place), join(root, place, 'index.cjs'), 'cjs')
   await bundleStoreCommands(join(root, place))
+  await bundleTesting(join(root, place))
   const main = join(root, place, 'cli', 'main.js')
   if (existsSync(main)) chmodSync(main, 0o755)
   // Of the sources as they were before: what changed during the build is found the next time.

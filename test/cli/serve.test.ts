@@ -22,6 +22,7 @@ function fakeNode() {
     peerAddress: '127.0.0.1:4243',
     incarnation: 1,
     isNew: true,
+    kill: () => assert.fail('serve never kills its node'),
     featureLevel: 1,
     stopped,
     stop() {

@@ -5,7 +5,7 @@ import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, statSync, wri
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import { promisify } from 'node:util'
+import { promisify, stripVTControlCharacters } from 'node:util'
 import { clusterFile } from '../cli/support/local-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { OLDER_PROGRAM, PROGRAM, typedProgram } from './programs.ts'
@@ -49,6 +49,8 @@ describe('the packages', { skip: SKIP }, () => {
   const both = folder('both')
   /** Has `balsa-client` from its tarball. */
   const light = folder('light')
+  /** Has test runners and Keyv, and finds the packages in the folder above. */
+  const runners = folder('both/runners')
   let cluster: ChildProcess | undefined
   let endpoints: string[] = []
 
@@ -70,7 +72,13 @@ describe('the packages', { skip: SKIP }, () => {
       await npm(light, 'install', join(clone, 'packages/balsa-client-0.1.0.tgz'))
     }
     const compilers = ['oldest@npm:typescript@5.4', 'newest@npm:typescript@latest', '@types/node@20']
-    await Promise.all([fromTarball(), npm(both, 'install', `git+file://${clone}`, ...compilers)])
+    cpSync(join(clone, 'test/packages/runners'), runners, { recursive: true })
+    await Promise.all([
+      fromTarball(),
+      npm(both, 'install', `git+file://${clone}`, ...compilers),
+      // Without scripts, because Keyv's suite would compile an SQLite that it does not use.
+      npm(runners, 'ci', '--ignore-scripts', '--prefer-offline'),
+    ])
     cpSync(join(light, 'node_modules/balsa-client'), join(both, 'node_modules/balsa-client'), {
       recursive: true,
     })
@@ -172,6 +180,22 @@ describe('the packages', { skip: SKIP }, () => {
     const { stdout } = await execute(process.execPath, ['-e', program], { cwd: both })
     assert.equal(stdout, 'true,true,false,false,true,true\n'.repeat(16))
   })
+
+  const vitest = 'node_modules/vitest/vitest.mjs run --testTimeout=60000 --hookTimeout=60000'
+  const jest = 'node_modules/jest/bin/jest.js --testTimeout=60000 --cacheDirectory=.cache'
+  for (const [what, command, summary] of [
+    ['start test clusters in node --test', '--test --test-reporter=tap node.spec.mjs', /# pass 2/],
+    ['start test clusters in Jest', `${jest} jest.spec.cjs`, /Tests: +1 passed/],
+    ['start test clusters in Vitest', `${vitest} vitest.spec.mjs`, /Tests +1 passed/],
+    ['pass the tests of Keyv', `${vitest} keyv.spec.mjs`, /Tests +\d\d+ passed/],
+  ] as const) {
+    it(what, async () => {
+      // Otherwise `node --test` takes itself for a part of the run around it.
+      const env = { ...process.env, NODE_TEST_CONTEXT: undefined }
+      const { stdout, stderr } = await execute(process.execPath, command.split(' '), { cwd: runners, env })
+      assert.match(stripVTControlCharacters(stdout + stderr), summary)
+    })
+  }
 
   describe('have types', () => {
     it('of everything that a signature names', () => {

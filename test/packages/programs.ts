@@ -24,10 +24,13 @@ export let node: RunningNode`
   return `${format === 'mts' ? others : ''}
 import { BalsaClient, type Entry } from 'balsa'
 import { BalsaClient as LightClient, TimeoutError } from 'balsa-client'
+import { startTestCluster } from 'balsa/testing'
 
 export async function main(): Promise<void> {
   const client: BalsaClient = new LightClient({ endpoints: ['127.0.0.1:7001'] })
   const light: LightClient = client
+  await using cluster = await startTestCluster({ nodes: 3 })
+  cluster.client() satisfies LightClient
 
   const { results } = await light.transaction({ then: [{ get: 'a' }, { put: 'b', value: 'c' }, { delete: { prefix: 'd' } }] })
   const found: Entry | undefined = results[0].entry

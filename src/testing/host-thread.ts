@@ -1,0 +1,59 @@
+import { once } from 'node:events'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { MessageChannel, Worker } from 'node:worker_threads'
+import { InvalidArgumentError, UnavailableError } from '../index.ts'
+import type { Command, Failure, Greeting, Plan } from './host.ts'
+
+/** Always the built file: the thread has none of the test runner's loaders. */
+const HOST = join(import.meta.dirname, '../../dist/testing/host.bundle.js')
+
+/** The test's end of the thread that runs the nodes. It keeps the process alive only while a command is under way. */
+export class HostThread {
+  readonly greeting: Promise<Greeting>
+  readonly #ids: readonly string[]
+  readonly #directory = mkdtempSync(join(tmpdir(), 'balsa-test-cluster-'))
+  readonly #worker: Worker
+  /** Rejects if the thread crashes. */
+  readonly #exited: Promise<unknown>
+
+  constructor(ids: readonly string[], settings: Plan['settings']) {
+    const workerData: Plan = { ids, settings, directory: this.#directory }
+    this.#ids = ids
+    // For tests that never stop their cluster.
+    process.once('exit', this.#removeData)
+    this.#worker = new Worker(HOST, { workerData, execArgv: [] })
+    this.#exited = once(this.#worker, 'exit')
+    this.greeting = once(this.#worker, 'message').then(([greeting]) => {
+      this.#worker.unref()
+      return greeting as Greeting
+    })
+  }
+
+  /** Starts or kills a node, unless that is done already. */
+  async run(action: Command['action'], id: string): Promise<void> {
+    const { port1: answers, port2: reply } = new MessageChannel()
+    this.#worker.postMessage({ action, id, reply } satisfies Command, [reply])
+    const answer = new Promise<Failure | null>((resolve, reject) => {
+      answers.once('message', resolve)
+      this.#exited.catch(reject)
+    })
+    const failure = await answer.finally(() => answers.close())
+    if (failure?.isConfiguration) throw new InvalidArgumentError(failure.message)
+    if (failure) throw new UnavailableError(`cannot ${action} ${id}: ${failure.message}`)
+  }
+
+  /** Ends the nodes and the thread, and removes their data. */
+  async close(): Promise<void> {
+    try {
+      await Promise.all(this.#ids.map((id) => this.run('kill', id)))
+    } finally {
+      await this.#worker.terminate()
+      process.off('exit', this.#removeData)
+      this.#removeData()
+    }
+  }
+
+  readonly #removeData = (): void => rmSync(this.#directory, { recursive: true, force: true, maxRetries: 3 })
+}

@@ -1,0 +1,100 @@
+// The worker thread in which the nodes of a test cluster run. Fake timers, mocked modules and the sandboxes of test runners
+// do not reach it.
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { type MessagePort, parentPort, workerData } from 'node:worker_threads'
+import { destination, pino } from 'pino'
+import { resolveConfig } from '../config/config.ts'
+import { ConfigurationError } from '../errors.ts'
+import { NEWEST_LEVEL } from '../kv/feature-level.ts'
+import { type RunningNode, startNode } from '../server/node.ts'
+import { Relay } from './relay.ts'
+
+/** What the thread is started with. */
+export interface Plan {
+  readonly ids: readonly string[]
+  readonly directory: string
+  readonly settings: Readonly<Record<string, string | number | boolean>>
+}
+
+/** The first message of the thread. No node runs yet. */
+export interface Greeting {
+  readonly endpoints: string[]
+  readonly featureLevel: number
+}
+
+export interface Command {
+  readonly action: 'start' | 'kill'
+  readonly id: string
+  /** Gets a `Failure`, or null. */
+  readonly reply: MessagePort
+}
+
+export interface Failure {
+  readonly message: string
+  readonly isConfiguration: boolean
+}
+
+/** Quick elections, and no reserve on a disk that other tests fill. */
+const DEFAULTS = { heartbeatMs: 30, electionMs: 300, minFreeBytes: 0, warmUp: 'off', logLevel: 'silent' }
+
+interface Member {
+  readonly clients: Relay
+  readonly peers: Relay
+  node?: RunningNode | undefined
+  /** Its commands are carried out one after the other. */
+  idle: Promise<void>
+}
+
+async function serve(parent: MessagePort, { ids, directory, settings }: Plan): Promise<void> {
+  const manifest = readFileSync(new URL('../../package.json', import.meta.url), 'utf8')
+  const { version } = JSON.parse(manifest) as { version: string }
+  const members = new Map<string, Member>()
+  for (const id of ids)
+    members.set(id, { clients: await Relay.open(), peers: await Relay.open(), idle: Promise.resolve() })
+
+  async function start(id: string, member: Member): Promise<void> {
+    if (member.node !== undefined) return
+    const place = {
+      id,
+      data: join(directory, id),
+      listen: '127.0.0.1:0',
+      peerListen: '127.0.0.1:0',
+      advertise: member.clients.address,
+      peerAdvertise: member.peers.address,
+      peers: Array.from(members, ([each, { peers }]) => `${each}=${peers.address}`).join(','),
+    }
+    const taken = Object.keys(settings).find((key) => key in place || key === 'join' || /tls/i.test(key))
+    if (taken !== undefined)
+      throw new ConfigurationError(
+        `a test cluster chooses its own members, directories and addresses, and has no TLS: leave out the setting ${taken}`,
+      )
+    const { config } = resolveConfig({ flags: { ...DEFAULTS, ...settings, ...place }, env: {} })
+    const logger = pino({ level: config.logLevel, base: { node: id } }, destination({ dest: 2, sync: true }))
+    member.node = await startNode(config, { logger, version })
+    member.clients.target = member.node.clientAddress
+    member.peers.target = member.node.peerAddress
+  }
+
+  parent.on('message', ({ action, id, reply }: Command) => {
+    const member = members.get(id)!
+    member.idle = member.idle
+      .then(() => (action === 'start' ? start(id, member) : kill(member)))
+      .then(() => null, failureOf)
+      .then((failure) => reply.postMessage(failure))
+  })
+  const endpoints = Array.from(members.values(), ({ clients }) => clients.address)
+  parent.postMessage({ endpoints, featureLevel: NEWEST_LEVEL } satisfies Greeting)
+}
+
+async function kill(member: Member): Promise<void> {
+  const { node } = member
+  member.node = member.clients.target = member.peers.target = undefined
+  await node?.kill()
+}
+
+function failureOf(error: Error): Failure {
+  return { message: error.message, isConfiguration: error instanceof ConfigurationError }
+}
+
+await serve(parentPort!, workerData as Plan)

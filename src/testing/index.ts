@@ -1,0 +1,169 @@
+/** `balsa/testing`: a real cluster for the tests of your own program. See docs/test-clusters.md. */
+import { inspect } from 'node:util'
+import { checkOptions } from '../client/arguments.ts'
+import { systemClock } from '../clock.ts'
+import {
+  AbortedError,
+  BalsaClient,
+  type ClientOptions,
+  InvalidArgumentError,
+  type NodeStatus,
+  TimeoutError,
+  UnavailableError,
+} from '../index.ts'
+import { HostThread } from './host-thread.ts'
+import type { Greeting } from './host.ts'
+
+export interface TestClusterOptions {
+  /** From 1 to 7. It takes three to survive the loss of one. Default: 1. */
+  readonly nodes?: number | undefined
+  /** Settings of all nodes, named as in a configuration file: `{ logLevel: 'info' }`. See docs/configuration.md. */
+  readonly settings?: Readonly<Record<string, string | number | boolean>> | undefined
+}
+
+export interface TestCluster extends AsyncDisposable {
+  /** The addresses for clients. They stay the same when nodes restart. */
+  readonly endpoints: string[]
+  readonly nodes: readonly TestNode[]
+  /** Makes a client, which is closed with the cluster. */
+  client(options?: Partial<ClientOptions>): BalsaClient
+  /** Waits until all running nodes follow one leader. Rejects with UNAVAILABLE if no majority is running. */
+  leader(): Promise<TestNode>
+  /** Closes the clients, ends the nodes and removes their data. Calling it again is harmless. */
+  stop(): Promise<void>
+}
+
+export interface TestNode {
+  /** `n1`, `n2`, … */
+  readonly id: string
+  readonly endpoint: string
+  /** Ends the node without warning: its connections break, and a leader names no successor. Its data stays. */
+  kill(): Promise<void>
+  /** Kills the node if it is running, and starts it on its data. If a majority is running, waits until it serves. */
+  restart(): Promise<void>
+}
+
+const OPTIONS = new Set<string>(['nodes', 'settings'] satisfies (keyof TestClusterOptions)[])
+const MAX_NODES = 7
+const POLL_MS = 10
+/** The longest wait for a leader, in milliseconds. Generous, because machines that run tests are often overloaded. */
+const PATIENCE_MS = 30_000
+
+/**
+ * Starts an empty cluster in this process, on free loopback ports and in a temporary directory. Resolves when all nodes serve.
+ * Rejects with INVALID_ARGUMENT if an option or a setting is wrong.
+ */
+export async function startTestCluster(options?: TestClusterOptions): Promise<TestCluster> {
+  const { nodes = 1, settings = {} } = checkOptions(options, OPTIONS) ?? {}
+  if (!Number.isInteger(nodes) || nodes < 1 || nodes > MAX_NODES)
+    throw new InvalidArgumentError(
+      `nodes must be a whole number from 1 to ${MAX_NODES}, not ${inspect(nodes)}`,
+    )
+  if (typeof settings !== 'object' || settings === null)
+    throw new InvalidArgumentError(`settings must be an object, not ${inspect(settings)}`)
+
+  const ids = Array.from({ length: nodes }, (_, i) => `n${i + 1}`)
+  const host = new HostThread(ids, settings)
+  let cluster: Cluster | undefined
+  try {
+    cluster = new Cluster(host, ids, await host.greeting)
+    await Promise.all(ids.map((id) => host.run('start', id)))
+    await cluster.leader()
+    return cluster
+  } catch (error) {
+    await (cluster?.stop() ?? host.close())
+    throw error
+  }
+}
+
+class Cluster implements TestCluster {
+  readonly endpoints: string[]
+  readonly nodes: readonly TestNode[]
+  readonly #host: HostThread
+  readonly #featureLevel: number
+  readonly #running: Set<string>
+  readonly #clients: BalsaClient[] = []
+  readonly #observer: BalsaClient
+  #stopped: Promise<void> | undefined
+
+  constructor(host: HostThread, ids: readonly string[], { endpoints, featureLevel }: Greeting) {
+    this.#host = host
+    this.#featureLevel = featureLevel
+    this.#running = new Set(ids)
+    this.endpoints = [...endpoints]
+    this.nodes = ids.map((id, i) => ({
+      id,
+      endpoint: endpoints[i]!,
+      kill: () => this.#kill(id),
+      restart: () => this.#restart(id),
+    }))
+    this.#observer = this.client()
+  }
+
+  client(options?: Partial<ClientOptions>): BalsaClient {
+    this.#checkNotStopped()
+    const client = new BalsaClient({ endpoints: this.endpoints, ...options })
+    this.#clients.push(client)
+    return client
+  }
+
+  async leader(): Promise<TestNode> {
+    const leader = await this.#settle()
+    if (leader !== undefined) return leader
+    const running = `${this.#running.size} of ${this.nodes.length} nodes running`
+    throw new UnavailableError(`there can be no leader with ${running}: restart a node first`)
+  }
+
+  stop(): Promise<void> {
+    // Clients first, so that they can still revoke their leases.
+    return (this.#stopped ??= Promise.allSettled(this.#clients.map((client) => client.close())).then(() =>
+      this.#host.close(),
+    ))
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop()
+  }
+
+  async #kill(id: string): Promise<void> {
+    this.#checkNotStopped()
+    this.#running.delete(id)
+    await this.#host.run('kill', id)
+  }
+
+  async #restart(id: string): Promise<void> {
+    this.#checkNotStopped()
+    this.#running.add(id)
+    await Promise.all([this.#host.run('kill', id), this.#host.run('start', id)])
+    await this.#settle()
+  }
+
+  /** Waits until the running nodes serve, and returns their leader; undefined if they are no majority. */
+  async #settle(): Promise<TestNode | undefined> {
+    const clock = systemClock({ keepAlive: true })
+    const deadline = clock.now() + PATIENCE_MS
+    while (clock.now() < deadline) {
+      this.#checkNotStopped()
+      if (2 * this.#running.size <= this.nodes.length) return undefined
+      const leader = this.#agreedLeader((await this.#observer.status()).nodes)
+      if (leader !== undefined) return leader
+      await new Promise<void>((resolve) => clock.after(POLL_MS, resolve))
+    }
+    const advice = "start the cluster with settings: { logLevel: 'info' } to see why"
+    throw new TimeoutError(`the nodes have not agreed on a leader within ${PATIENCE_MS} ms: ${advice}`)
+  }
+
+  #agreedLeader(statuses: readonly NodeStatus[]): TestNode | undefined {
+    const leader = statuses.find(({ role }) => role === 'leader')
+    const ready = statuses.filter(
+      // A new cluster turns its features on a moment after its first election.
+      ({ health, term, featureLevel }) =>
+        health === 'serving' && term === leader?.term && featureLevel === this.#featureLevel,
+    )
+    return ready.length === this.#running.size ? this.nodes.find(({ id }) => id === leader?.id) : undefined
+  }
+
+  #checkNotStopped(): void {
+    if (this.#stopped !== undefined) throw new AbortedError('the test cluster is stopped')
+  }
+}

@@ -1,0 +1,63 @@
+import keyvTestSuite, { keyvIteratorTests } from '@keyv/test-suite'
+import { BalsaClient, KeyvBalsa } from 'balsa-client'
+import { startTestCluster } from 'balsa/testing'
+import { Keyv } from 'keyv'
+import { Keyv as Keyv6 } from 'keyv6'
+import * as vitest from 'vitest'
+
+const { afterAll, describe, expect, it, onTestFinished, vi } = vitest
+const cluster = await startTestCluster()
+const client = new BalsaClient({ endpoints: cluster.endpoints, timeoutMs: 30_000 })
+afterAll(() => client.close().then(() => cluster.stop()))
+
+// Some of these read a key within its second to live, which a stalled machine can miss.
+describe('the test suite of Keyv', { retry: 3 }, () => {
+  keyvTestSuite(vitest, Keyv, () => new KeyvBalsa(client))
+  keyvIteratorTests(vitest, Keyv, () => new KeyvBalsa(client))
+})
+
+describe.each([
+  ['Keyv 5', Keyv, {}],
+  ['Keyv 5 without its key prefix', Keyv, { useKeyPrefix: false }],
+  ['Keyv 6', Keyv6, {}],
+])('%s', (name, Cache, options) => {
+  const open = (namespace, prefix = `${name}/`) =>
+    new Cache({ store: new KeyvBalsa(client, { prefix }), namespace, throwOnErrors: true, ...options })
+
+  it('lists and clears only its own namespace', async () => {
+    const [own, ...others] = [open('a'), open('a/b'), open('ab'), open('a', 'elsewhere/')]
+    for (const cache of [own, ...others]) await cache.set('ü', { n: 1 })
+    const listed = []
+    for await (const pair of own.iterator()) listed.push(pair)
+    expect(listed).toEqual([['ü', { n: 1 }]])
+    await own.clear()
+    expect(await own.has('ü')).toBe(false)
+    for (const cache of others) expect(await cache.getMany(['ü', 'x'])).toEqual([{ n: 1 }, undefined])
+  })
+
+  it('has the cluster delete what has expired, and nothing else', async () => {
+    const prefix = `expiring/${name}/`
+    const cache = open('a', prefix)
+    await cache.set('stays', 1, 20)
+    await cache.set('stays', 2)
+    await cache.set('endless', 3, Infinity)
+    await cache.set('century', 4, 100 * 365 * 86_400_000)
+    await cache.set('goes', 5, 20.5)
+    await expect.poll(() => client.count({ prefix }), { timeout: 30_000 }).toBe(3)
+    expect(await cache.getMany(['stays', 'endless', 'century'])).toEqual([2, 3, 4])
+  })
+
+  it('hides an expired value whose lease has not ended yet', async () => {
+    const cache = open('late')
+    await cache.set('key', 1, 60_000)
+    vi.setSystemTime(Date.now() + 61_000)
+    onTestFinished(() => vi.useRealTimers())
+    expect(await cache.has('key')).toBe(false)
+  })
+})
+
+it('refuses wrong arguments', () => {
+  expect(() => new KeyvBalsa(cluster.endpoints)).toThrow(/needs a client/)
+  expect(() => new KeyvBalsa(client, { prefix: '' })).toThrow(/not empty/)
+  expect(() => new KeyvBalsa(client, { ttl: 1 })).toThrow(/unknown option ttl/)
+})

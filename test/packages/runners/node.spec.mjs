@@ -1,0 +1,16 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { startTestCluster } from 'balsa/testing'
+import failover from './failover.cjs'
+
+test('a test cluster survives its leader', async (t) => {
+  t.mock.timers.enable()
+  const cluster = await startTestCluster({ nodes: 3 })
+  t.after(() => cluster.stop())
+  assert.equal(await failover(cluster), 'London')
+})
+
+test('a cluster that is never stopped lets the process end', async () => {
+  const { endpoints } = await startTestCluster()
+  assert.equal(endpoints.length, 1)
+})
