@@ -12,6 +12,7 @@ const NOT_BY_DEFAULT = [
   'test/campaigns/disk-faults/',
   'test/cluster/long/',
   'test/packages/',
+  'examples/',
   'test/campaigns/maelstrom/workbench',
   'test/campaigns/sim/hanging-disk',
   'test/campaigns/sim/leases',
@@ -114,11 +115,12 @@ function parse(argv) {
  * @returns {string[]} relative to it, with slashes, sorted
  */
 function testFiles(root) {
-  const folder = join(root, 'test')
-  if (!existsSync(folder)) return []
-  const names = /** @type {string[]} */ (readdirSync(folder, { recursive: true }))
-  const tests = names.filter((name) => /\.test\.(ts|mjs)$/.test(name))
-  return tests.map((name) => relative(root, join(folder, name)).replaceAll('\\', '/')).sort()
+  const folders = ['test', 'examples'].map((name) => join(root, name)).filter((folder) => existsSync(folder))
+  const paths = folders.flatMap((folder) =>
+    readdirSync(folder, { recursive: true, encoding: 'utf8' }).map((name) => join(folder, name)),
+  )
+  const tests = paths.filter((path) => /\.test\.(ts|mjs)$/.test(path))
+  return tests.map((path) => relative(root, path).replaceAll('\\', '/')).sort()
 }
 
 /**
