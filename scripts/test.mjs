@@ -7,6 +7,7 @@ import { runTestFile } from './lib/test-file.mjs'
 
 /** Need more than Node, or long: they run only where a path on the command line names them. */
 const NOT_BY_DEFAULT = [
+  'test/browser/',
   'test/docker/',
   'test/campaigns/soak/',
   'test/campaigns/disk-faults/',

@@ -94,6 +94,26 @@ export async function bundleStoreCommands(dist) {
 }
 
 /**
+ * Bundles the browser's side of the console: one script, one stylesheet, the page and its icon.
+ *
+ * @param {string} dist the folder of the build, beside `src`
+ */
+export async function bundleConsole(dist) {
+  const esbuild = await import('esbuild')
+  await esbuild.build({
+    absWorkingDir: join(dist, '..', 'src', 'console', 'ui'),
+    entryPoints: ['main.tsx', 'index.html', 'icon.svg'],
+    loader: { '.html': 'copy', '.svg': 'copy' },
+    outdir: join(dist, 'console', 'ui'),
+    bundle: true,
+    minify: true,
+    target: 'es2023',
+    logLevel: 'error',
+  })
+  await esbuild.stop()
+}
+
+/**
  * Whether `bundleTypes` has run since the last build.
  * @param {string} root
  */

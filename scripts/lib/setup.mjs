@@ -16,7 +16,14 @@ import {
 } from 'node:fs'
 import { constants } from 'node:os'
 import { join } from 'node:path'
-import { bundleClient, bundleStoreCommands, bundleTesting, bundleTypes, hasTypes } from './bundles.mjs'
+import {
+  bundleClient,
+  bundleConsole,
+  bundleStoreCommands,
+  bundleTesting,
+  bundleTypes,
+  hasTypes,
+} from './bundles.mjs'
 import { takeLock } from './lock.mjs'
 
 /** How long what erased.mjs has kept stays: of a file that changed it is of no use any more. */
@@ -216,6 +223,8 @@ export function buildProblem(root) {
   if (stamp === undefined) return 'there is no build yet'
   if (stamp !== hashOfSources(root)) return 'the sources changed'
   for (const file of filesBelow(join(root, 'src'))) {
+    // The browser's code is bundled, not compiled file by file.
+    if (file.startsWith(join('console', 'ui'))) continue
     const built = file.replace(/\.ts$/, '.js')
     if (built !== file && !existsSync(join(root, 'dist', built))) return `dist/${built} is missing`
   }
@@ -241,6 +250,7 @@ async function build(root) {
   await bundleClient(join(root, place), join(root, place, 'index.cjs'), 'cjs')
   await bundleStoreCommands(join(root, place))
   await bundleTesting(join(root, place))
+  await bundleConsole(join(root, place))
   const main = join(root, place, 'cli', 'main.js')
   if (existsSync(main)) chmodSync(main, 0o755)
   // Of the sources as they were before: what changed during the build is found the next time.

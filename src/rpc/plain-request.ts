@@ -20,6 +20,28 @@ export interface PlainResponse extends Writable {
 /** Handles such requests. */
 export type PlainHandler = (request: PlainRequest, response: PlainResponse) => void
 
+/** A client that sends nothing for this long in the middle of a request is gone, in milliseconds. */
+const SILENCE_MS = 65_000
+
+/** Reads the body of a request as text. Resolves to undefined if it has more than `mostBytes`. */
+export async function bodyOf(request: PlainRequest, mostBytes: number): Promise<string | undefined> {
+  const pieces: Buffer[] = []
+  let size = 0
+  const silence = setTimeout(() => request.destroy(), SILENCE_MS)
+  try {
+    // If the request were destroyed, its client would not get the error.
+    for await (const piece of request.iterator({ destroyOnReturn: false })) {
+      silence.refresh()
+      size += (piece as Buffer).length
+      if (size > mostBytes) return undefined
+      pieces.push(piece as Buffer)
+    }
+  } finally {
+    clearTimeout(silence)
+  }
+  return Buffer.concat(pieces).toString()
+}
+
 const NO_BYTES = new Uint8Array(0)
 
 /** A request that came by HTTP/2, and its response. */
@@ -78,6 +100,7 @@ class Http2Request extends Readable implements PlainRequest {
     this.url = headers.get(':path')!
     const names = headers.fields.map(([name]) => name).filter((name) => !name.startsWith(':'))
     this.headers = Object.fromEntries(names.map((name) => [name, headers.get(name)]))
+    this.headers.host = headers.get(':authority') ?? this.headers.host
   }
 
   override _read(): void {

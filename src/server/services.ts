@@ -1,6 +1,6 @@
 import { systemClock } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
-import { jsonGateway, type JsonGateway } from '../etcd/json/gateway.ts'
+import { jsonGateway } from '../etcd/json/gateway.ts'
 import { etcdServices } from '../etcd/services.ts'
 import type { LoadedReplica } from '../replica/loading.ts'
 import type { Replica } from '../replica/replica.ts'
@@ -20,7 +20,9 @@ import type { ErrorDetail } from '../wire/error-detail.ts'
 import { clusterMethods } from '../wire/proto.ts'
 import { kvMethods } from '../wire/services.ts'
 import type { NodeCertificates } from './certificates.ts'
+import { lazyConsole } from './console.ts'
 import type { NodeHealth } from './health.ts'
+import type { PageSources } from './pages.ts'
 import { addReflection } from './reflection.ts'
 import { digestsHandler, type Upkeep } from './upkeep.ts'
 
@@ -46,7 +48,8 @@ export interface ServicesParts {
  */
 export function addServices(parts: ServicesParts): {
   readonly exchanges: ExchangeService
-  readonly gateway: JsonGateway
+  /** Answers etcd's JSON API and the console. */
+  readonly http: PageSources['others']
 } {
   const { config, loaded, replica, forwarder, upkeep, certificates, clients, peers, version } = parts
   const { id } = config
@@ -119,5 +122,15 @@ export function addServices(parts: ServicesParts): {
   parts.health.addTo(clients)
   addReflection(clients)
   peers.addService({ StateDigests }, { StateDigests: digests })
-  return { exchanges, gateway: jsonGateway(etcd) }
+  const gateway = jsonGateway(etcd)
+  const webConsole = lazyConsole({
+    config,
+    description,
+    replica,
+    ways,
+    callers,
+    forwarder,
+    clock: systemClock(),
+  })
+  return { exchanges, http: (...request) => gateway(...request) || webConsole(...request) }
 }

@@ -1,7 +1,7 @@
 import type { PackageDefinition } from '@grpc/proto-loader'
 import { status } from '../../rpc/status.ts'
 import { authorizationIn, needsLeader } from '../../rpc/caller-headers.ts'
-import type { PlainRequest, PlainResponse } from '../../rpc/plain-request.ts'
+import { bodyOf, type PlainRequest, type PlainResponse } from '../../rpc/plain-request.ts'
 import type { CallStatus } from '../../rpc/trailers.ts'
 import type { UnaryCall } from '../../rpc/unary-call.ts'
 import type { Caller } from '../../services/routed-request.ts'
@@ -14,9 +14,6 @@ import type { EtcdStream } from '../calls.ts'
 
 /** The largest body of a request, in bytes: etcd's largest request as base64, with some room. */
 const MOST_BYTES = 4 * 1024 * 1024
-
-/** A client that sends nothing for this long in the middle of a request is gone, in milliseconds. */
-const SILENCE_MS = 65_000
 
 const JSON_TYPE = 'application/json'
 const TEXT_TYPE = 'text/plain; charset=utf-8'
@@ -61,7 +58,8 @@ export function jsonGateway(services: EtcdServices): JsonGateway {
     const caller = callerOf(request, response)
     const { method, requestType, responseType } = route
     try {
-      const text = await bodyOf(request)
+      const text = await bodyOf(request, MOST_BYTES)
+      if (text === undefined) throw new JsonError(`the request has more than ${MOST_BYTES} bytes`)
       // A client that could send several messages by gRPC can do so here, one after the other.
       const messages = method.requestStream
         ? codec.readAll(requestType, text)
@@ -159,24 +157,6 @@ function callerOf(request: PlainRequest, response: PlainResponse): Caller {
     needsLeader: needsLeader(headersOf(request)),
     whenCancelled: (run) => void (cancelled = run),
   }
-}
-
-async function bodyOf(request: PlainRequest): Promise<string> {
-  const pieces: Buffer[] = []
-  let size = 0
-  const silence = setTimeout(() => request.destroy(), SILENCE_MS)
-  try {
-    // If the request were destroyed, its client would not get the error.
-    for await (const piece of request.iterator({ destroyOnReturn: false })) {
-      silence.refresh()
-      size += (piece as Buffer).length
-      if (size > MOST_BYTES) throw new JsonError(`the request has more than ${MOST_BYTES} bytes`)
-      pieces.push(piece as Buffer)
-    }
-  } finally {
-    clearTimeout(silence)
-  }
-  return Buffer.concat(pieces).toString()
 }
 
 function refuse(response: PlainResponse, { code, details }: CallStatus): void {

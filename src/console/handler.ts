@@ -1,0 +1,128 @@
+import { BalsaError, InvalidArgumentError } from '../errors.ts'
+import { NOTHING } from '../kv/rights.ts'
+import { bodyOf, type PlainRequest, type PlainResponse } from '../rpc/plain-request.ts'
+import { toError } from '../wire/error-detail.ts'
+import type { Api, Failure } from './api.ts'
+import { fileHandler } from './files.ts'
+import type { ConsoleCaller, ConsoleParts } from './method.ts'
+import { consoleMethods } from './methods.ts'
+
+const API = '/console/api/'
+
+const WITHOUT_LOGIN: ReadonlySet<string> = new Set<keyof Api>(['session', 'login'])
+
+/** The HTTP status of each code. All others are 503. */
+const HTTP_STATUS: Partial<Record<Failure['code'], number>> = {
+  INVALID_ARGUMENT: 400,
+  UNAUTHENTICATED: 401,
+  PERMISSION_DENIED: 403,
+  COMPACTED: 410,
+  RESOURCE_EXHAUSTED: 429,
+  INTERNAL: 500,
+}
+
+const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\])(:\d+)?$/
+
+/** Answers a request for /console or a path below it. Foreign origins have been refused before. */
+export type ConsoleHandler = (path: string, request: PlainRequest, response: PlainResponse) => Promise<void>
+
+/** Returns the handler of the console's files and methods. */
+export function consoleHandler(parts: ConsoleParts): ConsoleHandler {
+  const methods = new Map<string, (request: object, caller: ConsoleCaller) => unknown>(
+    Object.entries(consoleMethods(parts)),
+  )
+  const sendFile = fileHandler()
+  // Leaves room for base64 and for the fields around a value.
+  const mostBytes = 2 * parts.config.maxRequestBytes + 64 * 1024
+
+  return async (path, request, response) => {
+    if (!path.startsWith(API)) return sendFile(path, request, response)
+    const name = path.slice(API.length)
+    const method = methods.get(name)
+    if (method === undefined)
+      return fail(
+        response,
+        { code: 'INVALID_ARGUMENT', message: 'this node has no such method: reload the page' },
+        404,
+      )
+    if (request.method !== 'POST') {
+      response.setHeader('Allow', 'POST')
+      return fail(response, { code: 'INVALID_ARGUMENT', message: 'use POST' }, 405)
+    }
+    if (request.headers.origin === undefined)
+      return fail(response, { code: 'PERMISSION_DENIED', message: 'the request has no Origin header' })
+    try {
+      const caller = await callerOf(request, response, parts)
+      const refusal = WITHOUT_LOGIN.has(name)
+        ? undefined
+        : parts.replica.rights.refusalOf(caller.user, NOTHING)
+      if (refusal !== undefined) throw toError(refusal, { write: false })
+      send(response, 200, await method(await jsonOf(request, mostBytes), caller))
+    } catch (error) {
+      fail(response, error instanceof BalsaError ? error : { code: 'INTERNAL', message: String(error) })
+    }
+  }
+}
+
+async function callerOf(
+  request: PlainRequest,
+  response: PlainResponse,
+  { callers }: ConsoleParts,
+): Promise<ConsoleCaller> {
+  const gone = new AbortController()
+  const { signal } = gone
+  response.once('close', () => {
+    if (!response.writableFinished) gone.abort()
+  })
+  const isSecure = isTlsOrLoopback(request)
+  const authorization = isSecure ? request.headers.authorization : undefined
+  const user = await callers.userOf({ authorization })
+  let cancelled: (() => void) | undefined
+  signal.addEventListener('abort', () => cancelled?.())
+  return { authorization, user, isSecure, signal, whenCancelled: (run) => void (cancelled = run) }
+}
+
+/**
+ * Goes by the address that the browser uses, because the socket misleads both ways: a proxy on this machine may be reached in the
+ * clear, and a container's port that is published on loopback is reached through a bridge.
+ */
+function isTlsOrLoopback({ headers: { origin = '', host = '' } }: PlainRequest): boolean {
+  return (
+    origin.startsWith('https://') || (LOOPBACK.test(origin.replace('http://', '')) && LOOPBACK.test(host))
+  )
+}
+
+async function jsonOf(request: PlainRequest, mostBytes: number): Promise<object> {
+  const text = await bodyOf(request, mostBytes)
+  if (text === undefined)
+    throw new InvalidArgumentError(`the request has more than ${mostBytes} bytes`, {
+      reason: 'REQUEST_TOO_LARGE',
+    })
+  if (!text.trimStart().startsWith('{')) throw new InvalidArgumentError('the request must be a JSON object')
+  try {
+    return JSON.parse(text) as object
+  } catch {
+    // The parser's message would quote the text, which may hold a password.
+    throw new InvalidArgumentError('the request is not valid JSON')
+  }
+}
+
+function fail(
+  response: PlainResponse,
+  { code, reason, message, outcomeUnknown }: Failure,
+  status = HTTP_STATUS[code] ?? 503,
+): void {
+  send(response, status, { code, reason, message, outcomeUnknown })
+}
+
+function send(response: PlainResponse, status: number, answer: unknown): void {
+  if (response.destroyed) return
+  const text = JSON.stringify(answer)
+  response.writeHead(status, {
+    'Content-Type': 'application/json',
+    'Content-Length': Buffer.byteLength(text),
+    'Cache-Control': 'no-store',
+    'X-Content-Type-Options': 'nosniff',
+  })
+  response.end(text)
+}

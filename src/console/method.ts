@@ -1,0 +1,39 @@
+import type { Clock } from '../clock.ts'
+import type { NodeConfig } from '../config/config.ts'
+import type { Replica } from '../replica/replica.ts'
+import type { Callers } from '../services/callers.ts'
+import type { NodeDescription } from '../services/cluster-service.ts'
+import type { Forwarder } from '../services/forwarder.ts'
+import type { Caller, Ways } from '../services/routed-request.ts'
+import type { AnswerOf, Api, RequestOf } from './api.ts'
+
+/** The parts of a node that the console's methods use. */
+export interface ConsoleParts {
+  readonly config: NodeConfig
+  readonly description: NodeDescription
+  readonly replica: Replica
+  readonly ways: Ways
+  readonly callers: Callers
+  readonly forwarder: Forwarder
+  readonly clock: Clock
+}
+
+/** The browser behind a request. With access control on, only `session` and `login` see one that is not logged in. */
+export interface ConsoleCaller extends Caller {
+  readonly user: string | undefined
+  /** True if it uses TLS or loopback. */
+  readonly isSecure: boolean
+  /** Aborted if it goes away before it has the answer. */
+  readonly signal: AbortSignal
+}
+
+/** A request as it arrives: a JSON object whose fields may hold anything. */
+export type Unchecked<Request> = { readonly [Field in keyof Request]?: unknown }
+
+/** The node's side of some methods. Each checks its request, and refuses it by throwing a BalsaError. */
+export type Methods<Names extends keyof Api = keyof Api> = {
+  readonly [Name in Names]: (
+    request: Unchecked<RequestOf<Name>>,
+    caller: ConsoleCaller,
+  ) => AnswerOf<Name> | Promise<AnswerOf<Name>>
+}

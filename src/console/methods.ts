@@ -1,0 +1,9 @@
+import type { ConsoleParts, Methods } from './method.ts'
+import { sessionMethods } from './session.ts'
+
+/** Returns all methods of the console. */
+export function consoleMethods(parts: ConsoleParts): Methods {
+  return {
+    ...sessionMethods(parts),
+  }
+}

@@ -1,0 +1,38 @@
+import { InvalidArgumentError, PermissionDeniedError } from '../errors.ts'
+import { NOTHING, unauthenticated } from '../kv/rights.ts'
+import { toError } from '../wire/error-detail.ts'
+import { tokenFor } from '../wire/token.ts'
+import type { ConsoleParts, Methods } from './method.ts'
+
+/** The time for which a login lasts, in milliseconds. */
+const LOGIN_MS = 12 * 3600_000
+
+/** Returns the methods that anyone may call: to find out whether a login is needed, and to log in. */
+export function sessionMethods({
+  config,
+  description,
+  replica,
+  callers,
+}: ConsoleParts): Methods<'session' | 'login'> {
+  return {
+    session(_request, { user, isSecure }) {
+      const { rights } = replica
+      const node = { node: config.id, clusterName: description.clusterName, version: description.version }
+      if (!rights.enabled) return { ...node, access: 'open' }
+      if (rights.refusalOf(user, NOTHING) === undefined) return { ...node, access: 'logged-in', user }
+      return { ...node, access: isSecure ? 'logged-out' : 'insecure' }
+    },
+
+    async login({ user, password }, { isSecure }) {
+      if (!isSecure) throw new PermissionDeniedError('logging in needs TLS, or an address on loopback')
+      if (typeof user !== 'string' || typeof password !== 'string')
+        throw new InvalidArgumentError('give "user" and "password" as strings')
+      // From before the check. If the password is changed meanwhile, the token must end with the old one.
+      const { rights } = replica
+      const name = await callers.userWith({ name: user, password })
+      const stored = rights.user(name)?.password
+      if (stored === undefined) throw toError(unauthenticated(name), { write: false })
+      return { token: tokenFor(name, stored, Math.ceil((Date.now() + LOGIN_MS) / 1000) * 1000) }
+    },
+  }
+}

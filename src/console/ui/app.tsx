@@ -1,0 +1,111 @@
+import './app.css'
+import { useErrorBoundary, useLayoutEffect, useRef, useState } from 'preact/hooks'
+import { setToken, useCall } from './calls.ts'
+import { Problem } from './components.tsx'
+import { Login } from './login.tsx'
+import { type Page, PAGES } from './pages.ts'
+import { href, type PageProps, useRoute } from './route.ts'
+import { Shortcuts } from './shortcuts.tsx'
+
+/** The interval at which the console checks that its node and its login are still there, in milliseconds. */
+const SESSION_MS = 3000
+
+const THEME = 'balsa-theme'
+
+/** The frame around the pages: navigation, login, and the state of the connection. */
+export function App() {
+  const { answer: session, error, reload } = useCall('session', {}, SESSION_MS)
+  const { name, params } = useRoute()
+  const page = name === '' ? PAGES[0] : PAGES.find((each) => each.name === name)
+  const isAdmitted = session?.access === 'open' || session?.access === 'logged-in'
+  const main = useRef<HTMLElement>(null)
+  useLayoutEffect(() => {
+    document.title = [page?.title, session?.clusterName, 'Balsa'].filter(Boolean).join(' · ')
+  }, [page, session?.clusterName])
+  // Keyboards and screen readers continue in the new page.
+  useLayoutEffect(() => {
+    if (isAdmitted) main.current?.focus({ preventScroll: true })
+  }, [page])
+  const logOut = (): void => {
+    setToken(undefined)
+    // Clears the screen even if the node is gone.
+    location.reload()
+  }
+  return (
+    <>
+      <header class="app-bar">
+        <a class="app-name" href={href('')}>
+          <img src="console/icon.svg" alt="" width="24" height="24" />
+          Balsa
+        </a>
+        <nav aria-label="Pages">
+          {isAdmitted &&
+            PAGES.filter(({ key }) => key !== undefined).map((each) => (
+              <a href={href(each.name)} aria-current={each === page ? 'page' : undefined}>
+                {each.title}
+              </a>
+            ))}
+        </nav>
+        {session && (
+          <span class="muted app-node" title={`Balsa ${session.version}`}>
+            {session.clusterName} · {session.node}
+          </span>
+        )}
+        <Shortcuts />
+        <ThemeChoice />
+        {session?.access === 'logged-in' && <button onClick={logOut}>Log out {session.user}</button>}
+      </header>
+      <main ref={main} tabIndex={-1}>
+        {error?.code === 'DISCONNECTED' ? (
+          <p class="notice warn" role="alert">
+            The connection to {session?.node ?? 'the node'} is lost, so this page may be out of date.
+            Reconnecting… Every other node serves the console, too.
+          </p>
+        ) : (
+          <Problem error={error} />
+        )}
+        {session &&
+          (isAdmitted ? (
+            <Content key={page?.name} {...{ page, params, session }} />
+          ) : (
+            <Login session={session} onLogin={reload} />
+          ))}
+      </main>
+    </>
+  )
+}
+
+function Content({ page, ...props }: PageProps & { readonly page: Page | undefined }) {
+  const [error, retry] = useErrorBoundary((error) => reportError(error)) as [Error | undefined, () => void]
+  if (error !== undefined)
+    return (
+      <>
+        <h1>This page has failed</h1>
+        <Problem error={error} />
+        <button onClick={retry}>Try again</button>
+      </>
+    )
+  if (page === undefined)
+    return (
+      <>
+        <h1>There is no such page</h1>
+        <a href={href('')}>Go to the start</a>
+      </>
+    )
+  return <page.View {...props} />
+}
+
+function ThemeChoice() {
+  const [theme, setTheme] = useState(localStorage.getItem(THEME) ?? 'system')
+  useLayoutEffect(() => {
+    document.documentElement.dataset.theme = theme
+    localStorage.setItem(THEME, theme)
+  }, [theme])
+  return (
+    <select aria-label="Theme" value={theme} onChange={(event) => setTheme(event.currentTarget.value)}>
+      <option value="system">System</option>
+      <option value="light">Light</option>
+      <option value="dark">Dark</option>
+    </select>
+  )
+}

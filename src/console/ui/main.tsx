@@ -1,0 +1,6 @@
+// First, so that the styles of the pages override it.
+import './base.css'
+import { render } from 'preact'
+import { App } from './app.tsx'
+
+render(<App />, document.getElementById('app')!)

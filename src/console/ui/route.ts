@@ -1,0 +1,27 @@
+import { useLayoutEffect, useMemo, useState } from 'preact/hooks'
+import type { Session } from '../api.ts'
+
+export interface PageProps {
+  readonly params: URLSearchParams
+  readonly session: Session
+}
+
+/** Returns the address of a page. It is a fragment, so the names of keys stay out of the logs of proxies. */
+export function href(page: string, params: Readonly<Record<string, string>> = {}): string {
+  const query = new URLSearchParams(params).toString().replaceAll('%2F', '/')
+  return query === '' ? `#/${page}` : `#/${page}?${query}`
+}
+
+/** Returns the page and the parameters in the address bar. */
+export function useRoute(): { readonly name: string; readonly params: URLSearchParams } {
+  const [hash, setHash] = useState(location.hash)
+  useLayoutEffect(() => {
+    const changed = (): void => setHash(location.hash)
+    addEventListener('hashchange', changed)
+    return () => removeEventListener('hashchange', changed)
+  }, [])
+  return useMemo(() => {
+    const [, name = '', query] = /^#\/([^?]*)(.*)$/.exec(hash) ?? []
+    return { name, params: new URLSearchParams(query) }
+  }, [hash])
+}

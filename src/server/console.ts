@@ -1,0 +1,24 @@
+import type { ConsoleHandler } from '../console/handler.ts'
+import type { ConsoleParts } from '../console/method.ts'
+import type { PlainRequest, PlainResponse } from '../rpc/plain-request.ts'
+
+/**
+ * Returns a handler that answers requests for the console, and returns false for others. The console's code is loaded with the
+ * first of them, so it costs nothing on a node that nobody looks at.
+ */
+export function lazyConsole(
+  parts: ConsoleParts,
+): (path: string, request: PlainRequest, response: PlainResponse) => boolean {
+  let handler: Promise<ConsoleHandler> | undefined
+  return (path, request, response) => {
+    if (path !== '/console' && !path.startsWith('/console/')) return false
+    handler ??= import('../console/handler.ts').then(({ consoleHandler }) => consoleHandler(parts))
+    handler
+      .then((handle) => handle(path, request, response))
+      .catch((error: Error) => {
+        if (!response.headersSent) response.writeHead(500, { 'Content-Type': 'text/plain; charset=utf-8' })
+        response.end(`The console cannot be loaded: ${error.message}\n`)
+      })
+    return true
+  }
+}
