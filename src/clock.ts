@@ -69,6 +69,8 @@ export class Durations {
 /** Times things that happen one after the other. */
 export class Stopwatch {
   readonly durations = new Durations()
+  /** The time that the last one took, in milliseconds. */
+  lastMs = 0
   readonly #clock: Clock
   #began: number | undefined
 
@@ -86,7 +88,8 @@ export class Stopwatch {
   }
 
   stop(): void {
-    this.durations.add(this.runningMs)
+    this.lastMs = this.runningMs
+    this.durations.add(this.lastMs)
     this.#began = undefined
   }
 }

@@ -21,6 +21,7 @@ const CLIENT_COMMANDS: Commands = Object.freeze({
     health: async () => (await import('./commands/health.ts')).addHealth,
     members: async () => (await import('./commands/members.ts')).addMembers,
     'transfer-leader': async () => (await import('./commands/transfer-leader.ts')).addTransferLeader,
+    'log-level': async () => (await import('./commands/log-level.ts')).addLogLevel,
     compact: async () => (await import('./commands/compact.ts')).addCompact,
     backup: async () => (await import('./commands/backup.ts')).addBackup,
   }),

@@ -18,7 +18,7 @@ import {
 } from './setting-kinds.ts'
 
 /** The log levels, with pino's names. */
-const LOG_LEVELS = ['fatal', 'error', 'warn', 'info', 'debug', 'trace', 'silent'] as const
+export const LOG_LEVELS = ['fatal', 'error', 'warn', 'info', 'debug', 'trace', 'silent'] as const
 type LogLevel = (typeof LOG_LEVELS)[number]
 
 /** The settings for TLS. */
@@ -251,6 +251,12 @@ export const SETTINGS = Object.freeze({
     'Whether the node runs its own code on a store that it throws away before it serves. Else its first thousand calls are slower.',
   ),
   audit: onOff(false, 'Whether the node logs who changed what. The log level does not matter.'),
+  slowMs: milliseconds(
+    100,
+    3_600_000,
+    'Requests, disk writes, rounds and pauses that take longer are logged, in milliseconds. 0: none.',
+    0,
+  ),
   logLevel: {
     placeholder: 'level',
     description: `The log level: ${LOG_LEVELS.join(', ')}.`,

@@ -37,7 +37,9 @@ type ExpiringLease = Line & { readonly lease: string; readonly isLarge?: boolean
  */
 export function audited(machine: StateMachine, logger: Logger): StateMachine {
   // These lines are written whatever the level of the node's own log.
-  const log = logger.child({ audit: true }, { level: 'info' })
+  const log = logger.child({ audit: true })
+  // Not as an option of `child`: if that equals the parent's level, the child follows when `balsa log-level` changes it.
+  log.level = 'info'
   const { applied, revision } = machine
   log.info({ index: applied.index, revision }, 'the audit log has every change after this entry')
   const apply = machine.applyPart.bind(machine)

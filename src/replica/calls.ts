@@ -6,6 +6,7 @@ import type { Holding } from '../wire/fast-writes.ts'
 import type { LeaseQuery } from '../wire/leases.ts'
 import type { FoundEntries } from '../wire/reads.ts'
 import type { RangeQuery, RangeRest } from '../wire/range.ts'
+import type { TraceContext } from '../wire/trace-context.ts'
 
 /**
  * Takes answers. One object may take those of many requests: each answer comes with the id that its request had. Every
@@ -18,6 +19,8 @@ export interface Reply {
   readonly user: string | undefined
   /** True if the user has shown a token, and not the password. */
   readonly hasToken?: boolean
+  /** The caller's span. It is valid only while the request is being handed to the store. */
+  readonly trace?: TraceContext | undefined
   /** True if reads should be refused: the client is gone, or has left too many bytes unread. */
   readonly congested: boolean
   /** The write was applied. */

@@ -1,6 +1,7 @@
 import type { Headers } from './http2/headers.ts'
 import type { Field } from './http2/hpack.ts'
 import type { Asking } from './message-stream.ts'
+import { type TraceContext, validTrace } from '../wire/trace-context.ts'
 
 /** The header with the name of the client for whom a node forwards a call. */
 const CALLER_HEADER = 'balsa-caller'
@@ -19,10 +20,20 @@ export function needsLeader(headers: Pick<Headers, 'get'>): boolean {
   return headers.get('hasleader') === 'true'
 }
 
+/** The W3C trace context in the headers of a request; undefined if they have no valid one. */
+export function traceIn(headers: Pick<Headers, 'get'>): TraceContext | undefined {
+  const traceparent = headers.get('traceparent')
+  return traceparent === undefined
+    ? undefined
+    : validTrace({ traceparent, tracestate: headers.get('tracestate') })
+}
+
 /** The headers that tell another node who has made a call. Without them, the node would seem to ask for itself. */
-export function callerHeaders({ peerName = '', authorization }: Asking): readonly Field[] {
+export function callerHeaders({ peerName = '', authorization, trace }: Asking): readonly Field[] {
   const headers: Field[] = [[CALLER_HEADER, encodeURIComponent(peerName)]]
   if (authorization !== undefined) headers.push(['authorization', authorization])
+  if (trace !== undefined) headers.push(['traceparent', trace.traceparent])
+  if (trace?.tracestate !== undefined) headers.push(['tracestate', trace.tracestate])
   return headers
 }
 

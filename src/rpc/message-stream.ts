@@ -1,4 +1,5 @@
 import { status } from './status.ts'
+import type { TraceContext } from '../wire/trace-context.ts'
 
 /**
  * One end of a bidirectional gRPC stream. No method throws, even if the stream is closed. No event occurs during a call of a
@@ -70,6 +71,8 @@ export interface Asking {
   readonly isNode?: boolean
   /** The header of that name (RFC 9110, section 11.6.2), which nobody has checked. */
   readonly authorization?: string | undefined
+  /** The caller's span, from the headers of a unary call. */
+  readonly trace?: TraceContext | undefined
 }
 
 /** The server's end of a stream. */

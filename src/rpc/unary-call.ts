@@ -9,6 +9,7 @@ import { status } from './status.ts'
 import { startTimer } from './timeouts.ts'
 import { ANSWER_HEADERS, OK_TRAILERS, onlyTrailers, type CallStatus } from './trailers.ts'
 import { refusalFor } from '../wire/error-detail.ts'
+import type { TraceContext } from '../wire/trace-context.ts'
 
 type Bytes = Uint8Array
 
@@ -48,6 +49,7 @@ export interface UnaryContext {
   readonly authorization: string | undefined
   readonly isNode: boolean
   readonly needsLeader: boolean
+  readonly trace: TraceContext | undefined
   /** The size of the largest message that is accepted, in bytes. */
   readonly maxBytes: number
   readonly writer: MessageWriter
@@ -99,6 +101,10 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
 
   get isNode(): boolean {
     return this.#context.isNode
+  }
+
+  get trace(): TraceContext | undefined {
+    return this.#context.trace
   }
 
   get needsLeader(): boolean {

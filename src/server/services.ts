@@ -1,3 +1,4 @@
+import type { Logger } from 'pino'
 import { systemClock } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import { jsonGateway } from '../etcd/json/gateway.ts'
@@ -25,6 +26,7 @@ import type { NodeHealth } from './health.ts'
 import type { PageSources } from './pages.ts'
 import { addReflection } from './reflection.ts'
 import { digestsHandler, type Upkeep } from './upkeep.ts'
+import { logLevelHere } from '../services/log-level-service.ts'
 
 export interface ServicesParts {
   readonly config: NodeConfig
@@ -35,6 +37,7 @@ export interface ServicesParts {
   readonly upkeep: Upkeep
   readonly certificates: NodeCertificates
   readonly version: string
+  readonly logger: Logger
   /** The address at which clients reach this node. */
   readonly clientAddress: string
   /** The two ports. */
@@ -83,6 +86,7 @@ export function addServices(parts: ServicesParts): {
     [kvMethods.IssueToken.path, tokenHandler(replica, callers, failed)],
   ])
   clients.answerCalls(calls)
+  clients.answerCalls(unaryHandlers(ways, [logLevelHere(id, parts.logger, callers)]))
   const watch = watchHandler({
     watches: replica.watches,
     callers,

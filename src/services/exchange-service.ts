@@ -33,6 +33,7 @@ import { type FoundEntries, ANSWER_OVERHEAD_BYTES, readResultSize } from '../wir
 import type { RangeRest } from '../wire/range.ts'
 import type { ClusterIds, Command, CommandResult } from '../wire/types.ts'
 import type { Callers } from './callers.ts'
+import type { TraceContext } from '../wire/trace-context.ts'
 
 /** `Kv.Exchange`: the streams of all clients. */
 export class ExchangeService {
@@ -135,6 +136,7 @@ class ClientStream implements IncomingListener, Reply {
   /** The frames that came while the password of the client was being checked; undefined if it is not. */
   #early: Uint8Array[] | undefined
   user: string | undefined
+  trace: TraceContext | undefined
 
   /**
    * @param forwarded whether another node forwards the stream. If so, this node answers it even if it does not lead.
@@ -284,7 +286,8 @@ class ClientStream implements IncomingListener, Reply {
     for (const request of requests) this.#ask(request)
   }
 
-  #ask({ id, body }: ClientRequest): void {
+  #ask({ id, body, trace }: ClientRequest): void {
+    this.trace = trace
     const { store } = this.#host
     switch (body.type) {
       case 'command':

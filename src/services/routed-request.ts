@@ -13,6 +13,9 @@ import type { Codec } from '../wire/codec.ts'
 import type { CommandResult } from '../wire/types.ts'
 import type { Callers } from './callers.ts'
 import type { ForwardedCall, Forwarder } from './forwarder.ts'
+import type { TraceContext } from '../wire/trace-context.ts'
+import { statusName } from '../rpc/status.ts'
+import type { Timing } from '../replica/diagnosis/request-timeline.ts'
 
 /** A client that stays with this node, whoever leads. */
 export interface Caller extends Asking {
@@ -78,6 +81,8 @@ export abstract class RoutedRequest<Request, Answer> implements Reply {
   /** Until then it waits for a leader if there is none, by the clock of this node. */
   readonly #patientUntil: number
   #tries = 0
+  /** The timing of the last call to the leader. */
+  #forwarding: Timing | undefined
 
   /** @param patienceMs the time for which it waits for a leader. Default: none, because the client asks again */
   constructor(
@@ -121,6 +126,10 @@ export abstract class RoutedRequest<Request, Answer> implements Reply {
     return this.ways.callers.hasToken(this.caller)
   }
 
+  get trace(): TraceContext | undefined {
+    return this.caller.trace
+  }
+
   get congested(): boolean {
     return this.caller.congested ?? false
   }
@@ -144,18 +153,35 @@ export abstract class RoutedRequest<Request, Answer> implements Reply {
   #forward(leader: LeaderHint): void {
     const { caller } = this
     const isCongested = (): boolean => this.congested
+    const timing = (this.#forwarding = this.ways.store.timeline?.forwarding(
+      this.method.path,
+      this,
+      leader.id,
+    ))
     const call: ForwardedCall = {
       path: this.method.path,
       request: this.encoded(),
       deadline: caller.deadline ?? Infinity,
       peerName: caller.peerName,
       authorization: caller.authorization,
+      trace: timing?.span?.context() ?? caller.trace,
       get congested() {
         return isCongested()
       },
-      answer: (response, applied) => this.#whenApplied(applied, () => this.answeredByLeader(response)),
-      fail: (why) => this.refusedByLeader(why),
-      whenCancelled: (run) => caller.whenCancelled?.(run),
+      answer: (response, applied) =>
+        this.#whenApplied(applied, () => {
+          timing?.end()
+          this.answeredByLeader(response)
+        }),
+      fail: (why) => {
+        timing?.end(statusName(why.code))
+        this.refusedByLeader(why)
+      },
+      whenCancelled: (run) =>
+        caller.whenCancelled?.(() => {
+          timing?.end('CANCELLED')
+          run()
+        }),
     }
     const moved = this.#tries === 1 ? (): void => this.ask() : undefined
     this.ways.forwarder.unary(call, leader, { isRead: this.method.isRead, moved })
@@ -177,6 +203,7 @@ export abstract class RoutedRequest<Request, Answer> implements Reply {
     })
     const timer = clock.after(LATE_MS, () => {
       cancel()
+      this.#forwarding?.end('TIMEOUT')
       const message = 'the leader has executed the request, but this node lags behind it: ask another node'
       this.#fail({ code: 'TIMEOUT', message, notExecuted: false, leader: undefined })
     })

@@ -41,10 +41,14 @@ export function waitingReason(path: string): string | undefined {
   return typeof reason === 'string' ? reason : undefined
 }
 
-/** The last line of a log. Empty if that is no JSON: half a line, or an exception printed by Node. */
+/** The last line of a log, apart from those of `--slow-ms`. Empty if that is no JSON: half a line, or an exception printed by Node. */
 function lastRecord(path: string): Readonly<Record<string, unknown>> {
   try {
-    const line = readTail(path, 0).trimEnd().split('\n').at(-1) ?? ''
+    const line =
+      readTail(path, 0)
+        .trimEnd()
+        .split('\n')
+        .findLast((each) => !each.includes('"slow":')) ?? ''
     return (JSON.parse(line) as Record<string, unknown> | null) ?? {}
   } catch {
     return {}

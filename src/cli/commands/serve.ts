@@ -77,7 +77,7 @@ async function serve(
   let node: RunningNode | string
   try {
     const started = context.startNode(config, {
-      ...{ logger, version: context.version },
+      ...{ logger, version: context.version, traces: true },
       join: joining?.cluster,
     })
     started.catch(() => {}) // reported below, unless the process ends first

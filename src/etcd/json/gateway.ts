@@ -1,7 +1,7 @@
 import type { PackageDefinition } from '@grpc/proto-loader'
 import { status } from '../../rpc/status.ts'
-import { authorizationIn, needsLeader } from '../../rpc/caller-headers.ts'
 import { bodyOf, type PlainRequest, type PlainResponse } from '../../rpc/plain-request.ts'
+import { authorizationIn, needsLeader, traceIn } from '../../rpc/caller-headers.ts'
 import type { CallStatus } from '../../rpc/trailers.ts'
 import type { UnaryCall } from '../../rpc/unary-call.ts'
 import type { Caller } from '../../services/routed-request.ts'
@@ -155,6 +155,7 @@ function callerOf(request: PlainRequest, response: PlainResponse): Caller {
   return {
     authorization: authorizationIn(headersOf(request)),
     needsLeader: needsLeader(headersOf(request)),
+    trace: traceIn(headersOf(request)),
     whenCancelled: (run) => void (cancelled = run),
   }
 }
@@ -287,6 +288,7 @@ class LocalCall implements UnaryCall {
   readonly deadline: number
   readonly peerName: string | undefined
   readonly authorization: string | undefined
+  readonly trace: Caller['trace']
   readonly answer: (response: Uint8Array) => void
   readonly fail: (why: CallStatus) => void
   readonly #caller: Caller
@@ -304,6 +306,7 @@ class LocalCall implements UnaryCall {
     this.needsLeader = caller.needsLeader ?? false
     this.peerName = caller.peerName
     this.authorization = caller.authorization
+    this.trace = caller.trace
     this.answer = (response) => ended.answer(response)
     this.fail = (why) => ended.fail(why)
     this.#caller = caller

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { pino } from 'pino'
 import { Stopwatch } from '../../../src/clock.ts'
 import { KvStateMachine } from '../../../src/kv/state-machine.ts'
 import type { StateMachine } from '../../../src/kv/types.ts'
@@ -21,6 +22,8 @@ import { configurationCodec } from '../../../src/wire/configuration.ts'
 import { sealEntries } from '../../../src/wire/entry.ts'
 import type { ErrorDetail } from '../../../src/wire/error-detail.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
+import { Diagnosis } from '../../../src/replica/diagnosis/diagnosis.ts'
+import { SlowLog } from '../../../src/replica/diagnosis/slow-log.ts'
 
 export const TICK_MS = 10
 
@@ -171,6 +174,19 @@ export class RecordedRead implements ReadCall, Reply {
 export class Driven {
   readonly clock = new ManualClock()
   readonly log = new GatedLog()
+  /** The lines that the diagnosis has logged. */
+  readonly lines: Record<string, unknown>[] = []
+  readonly logger = pino(
+    { base: null, timestamp: false },
+    { write: (line) => void this.lines.push(JSON.parse(line) as Record<string, unknown>) },
+  )
+  cpuMs = 0
+  readonly diagnosis = new Diagnosis({
+    id: 'n1',
+    clock: this.clock,
+    cpuMs: () => this.cpuMs,
+    log: new SlowLog(this.logger, this.clock, 20),
+  })
   readonly #sent: Message[] = []
   readonly statuses: RoleStatus[] = []
   readonly failures: StopError[] = []
@@ -242,6 +258,7 @@ export class Driven {
         },
         clock: this.clock,
         logWrites: new Stopwatch(this.clock),
+        diagnosis: this.diagnosis,
         leaderLookup: (id) => `${id}:7001`,
         snapshots: {
           send: async () => undefined,

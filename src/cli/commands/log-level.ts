@@ -1,0 +1,70 @@
+import { Argument, type Command } from 'commander'
+import { askLogLevel } from '../../client/log-level.ts'
+import type { NodeStatus } from '../../client/status.ts'
+import { LOG_LEVELS } from '../../config/settings.ts'
+import { BalsaError } from '../../errors.ts'
+import type { Invocation } from '../context.ts'
+import { ExitCode, UsageError } from '../failure.ts'
+import type { GlobalOptions } from '../global-options.ts'
+import { printResult, withClient } from '../with-client.ts'
+
+type NodeLevel = { readonly id: string; readonly endpoint: string } & (
+  { readonly level: string; readonly previous: string } | { readonly error: string }
+)
+
+/** `balsa log-level [LEVEL]`: shows or sets the log level of running nodes. Exits with 3 if one does not answer. */
+export function addLogLevel(program: Command, invocation: Invocation): void {
+  const command = program
+    .command('log-level')
+    .description('show the log level of the nodes, or set it until they restart')
+    .addArgument(new Argument('[level]', 'the new level').choices(LOG_LEVELS))
+    .option('--node <id>', 'only this node')
+  command.action(async (level: string | undefined, { node }: { node?: string }) => {
+    await withClient(command, invocation, async (call) => {
+      const { nodes: all } = await call.client.status()
+      // If nobody answers, no ids are known, and the user needs to hear why.
+      const isDown = !all.some(({ reachable }) => reachable)
+      const chosen = all.filter(({ id }) => node === undefined || id === node || isDown)
+      if (chosen.length === 0)
+        throw new UsageError(`there is no node ${node}: give one of ${all.map(({ id }) => id).join(', ')}`)
+      const nodes = await Promise.all(chosen.map((each) => ask(each, level, call.options)))
+      await printResult(call, { nodes }, nodes.map(inWords).join('\n'))
+      return nodes.some((each) => 'error' in each) ? ExitCode.Unavailable : ExitCode.Ok
+    })
+  })
+}
+
+async function ask(node: NodeStatus, level: string | undefined, options: GlobalOptions): Promise<NodeLevel> {
+  const { id, clientAddress: endpoint } = node
+  if (!node.reachable) return { id, endpoint, error: node.health }
+  let failure: string | undefined
+  // The address that a node advertises may not work from here, as with the published ports of containers.
+  for (const address of new Set([endpoint, ...options.endpoints])) {
+    try {
+      return {
+        id,
+        endpoint: address,
+        ...(await askLogLevel(address, { level: level ?? '', node: id }, options)),
+      }
+    } catch (error) {
+      // All nodes refuse a user alike, so that ends the command.
+      if (
+        !(error instanceof BalsaError) ||
+        error.code === 'UNAUTHENTICATED' ||
+        error.code === 'PERMISSION_DENIED'
+      )
+        throw error
+      const advice = error.code === 'INVALID_ARGUMENT' ? 'it may be too old for this command: ' : ''
+      failure ??= advice + error.message
+    }
+  }
+  return { id, endpoint, error: failure! }
+}
+
+function inWords(node: NodeLevel): string {
+  const name = node.id || node.endpoint
+  if ('error' in node) return `${name} failed (${node.error})`
+  return node.level === node.previous
+    ? `${name} ${node.level}`
+    : `${name} ${node.level} (was ${node.previous})`
+}

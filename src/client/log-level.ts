@@ -1,0 +1,20 @@
+import type { LogLevelRequest, LogLevelResponse } from '../wire/log-level.ts'
+import { logLevelMethod } from '../wire/services.ts'
+import { dialTls, type Login, loginHeaders, type TlsOptions, withoutScheme } from './credentials.ts'
+import { ask } from './unary-call.ts'
+
+interface LogLevelOptions {
+  readonly timeoutMs: number
+  readonly tls?: TlsOptions | undefined
+  readonly login?: Login | undefined
+}
+
+/** Asks one node for its log level, and sets it if the request has one. Rejects like `ask`. */
+export function askLogLevel(
+  endpoint: string,
+  request: LogLevelRequest,
+  { timeoutMs, tls, login }: LogLevelOptions,
+): Promise<LogLevelResponse> {
+  const dial = { tls: tls && dialTls(tls), headers: loginHeaders(login) }
+  return ask(withoutScheme(endpoint), logLevelMethod, request, timeoutMs, dial)
+}

@@ -1,0 +1,84 @@
+import * as otel from '@opentelemetry/api'
+import { W3CTraceContextPropagator } from '@opentelemetry/core'
+import {
+  defaultResource,
+  detectResources,
+  envDetector,
+  resourceFromAttributes,
+} from '@opentelemetry/resources'
+import { BasicTracerProvider, BatchSpanProcessor, type SpanExporter } from '@opentelemetry/sdk-trace-base'
+import type { Logger } from 'pino'
+import { atMost, systemClock } from '../clock.ts'
+import type { RequestSpan, Tracer } from '../replica/diagnosis/tracer.ts'
+import { throttle } from '../transport/throttle.ts'
+import { type TraceContext, validTrace } from '../wire/trace-context.ts'
+
+/** A node that stops waits this long for the collector to take the last spans, in milliseconds. */
+const FLUSH_MS = 2000
+
+/** The shortest time between two warnings about the collector, in milliseconds. */
+const WARN_EVERY_MS = 60_000
+
+/** Records spans with OpenTelemetry's SDK. It registers nothing globally, because the process may be somebody else's program. */
+export class OpenTelemetryTracer implements Tracer {
+  readonly #provider: BasicTracerProvider
+  readonly #tracer: otel.Tracer
+  readonly #propagator = new W3CTraceContextPropagator()
+
+  constructor(exporter: SpanExporter, { id, version }: { id: string; version: string }, logger: Logger) {
+    const service = { 'service.name': 'balsa', 'service.version': version, 'service.instance.id': id }
+    this.#provider = new BasicTracerProvider({
+      resource: defaultResource()
+        .merge(resourceFromAttributes(service))
+        .merge(detectResources({ detectors: [envDetector] })),
+      spanProcessors: [new BatchSpanProcessor(withWarnings(exporter, logger))],
+    })
+    this.#tracer = this.#provider.getTracer('balsa', version)
+  }
+
+  begin(name: string, parent: TraceContext | undefined): RequestSpan {
+    const began = Date.now()
+    const outer = this.#propagator.extract(otel.ROOT_CONTEXT, parent, otel.defaultTextMapGetter)
+    const span = this.#tracer.startSpan(name, { kind: otel.SpanKind.SERVER, startTime: began }, outer)
+    const inner = (): otel.Context => otel.trace.setSpan(outer, span)
+    return {
+      isSampled: span.isRecording(),
+      context: () => {
+        const headers = {}
+        this.#propagator.inject(inner(), headers, otel.defaultTextMapSetter)
+        return validTrace(headers)
+      },
+      child: (childName, fromMs, toMs, node) => {
+        const options = { startTime: began + fromMs, attributes: { 'balsa.node': node } }
+        this.#tracer.startSpan(childName, options, inner()).end(began + toMs)
+      },
+      end(ms, error, attributes) {
+        span.setAttributes({ ...attributes, 'error.type': error })
+        if (error !== undefined) span.setStatus({ code: otel.SpanStatusCode.ERROR })
+        span.end(began + ms)
+      },
+    }
+  }
+
+  /** A failure of the last export has been logged already. */
+  close(): Promise<void> {
+    return atMost(systemClock({ keepAlive: true }), FLUSH_MS, this.#provider.shutdown()).catch(() => {})
+  }
+}
+
+/** Logs failed exports, which the SDK keeps to itself. */
+function withWarnings(exporter: SpanExporter, logger: Logger): SpanExporter {
+  const mayWarn = throttle(systemClock(), WARN_EVERY_MS)
+  return {
+    export: (spans, done) =>
+      exporter.export(spans, (result) => {
+        if (result.error !== undefined && mayWarn())
+          logger.warn(
+            { err: result.error },
+            'cannot send traces: check the collector and OTEL_EXPORTER_OTLP_ENDPOINT',
+          )
+        done(result)
+      }),
+    shutdown: () => exporter.shutdown(),
+  }
+}

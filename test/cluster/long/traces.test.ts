@@ -1,0 +1,196 @@
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { buffer } from 'node:stream/consumers'
+import { beforeEach, describe, it, type TestContext } from 'node:test'
+import * as grpc from '@grpc/grpc-js'
+import { pino } from 'pino'
+import { BalsaClient } from '../../../src/client/client.ts'
+import { resolveConfig } from '../../../src/config/config.ts'
+import { startNode } from '../../../src/server/node.ts'
+import { startTracing } from '../../../src/server/tracing.ts'
+import { kvMethods } from '../../../src/wire/services.ts'
+import { allFeatures, peersOf } from '../../support/live-cluster.ts'
+import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { until } from '../../support/until.ts'
+
+interface Span {
+  readonly name: string
+  readonly traceId: string
+  readonly spanId: string
+  readonly parentSpanId?: string
+  readonly attributes: { key: string; value: { stringValue?: string } }[]
+}
+
+const CALLER = 'cd'.repeat(8)
+
+/** Starts an OTLP receiver and points the environment to it. Returns the bodies that it gets. */
+async function collector(t: TestContext, status = 200): Promise<string[]> {
+  const bodies: string[] = []
+  const server = createServer((request, response) => {
+    void buffer(request).then((body) => {
+      bodies.push(body.toString())
+      response.writeHead(status, { connection: 'close' }).end()
+    })
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  t.after(() => server.close())
+  process.env.OTEL_EXPORTER_OTLP_ENDPOINT = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+  return bodies
+}
+
+function spansIn(body: string): Span[] {
+  const { resourceSpans } = JSON.parse(body) as { resourceSpans: { scopeSpans: { spans: Span[] }[] }[] }
+  return resourceSpans.flatMap(({ scopeSpans }) => scopeSpans.flatMap(({ spans }) => spans))
+}
+
+describe('traces', () => {
+  let log = ''
+  const logger = pino({}, { write: (line) => void (log += line) })
+  const start = () => startTracing({ id: 'n1', version: '' }, logger)
+
+  async function sendOne(): Promise<void> {
+    const tracer = (await start())!
+    tracer.begin('the last span', undefined).end(1, undefined, {})
+    await tracer.close()
+  }
+
+  beforeEach(() => {
+    log = ''
+    for (const name of Object.keys(process.env)) if (name.startsWith('OTEL_')) process.env[name] = ''
+  })
+
+  it('follow a put from its caller to the disks of a majority, through every node', async (t) => {
+    const bodies = await collector(t)
+    process.env.OTEL_EXPORTER_OTLP_PROTOCOL = 'http/json'
+    process.env.OTEL_TRACES_SAMPLER = 'parentbased_always_off'
+    process.env.OTEL_BSP_SCHEDULE_DELAY = '10'
+    const peers = await peersOf(3)
+    const nodes = await Promise.all(
+      peers.split(',').map((peer) => {
+        const [id, peerListen] = peer.split('=')
+        const flags = {
+          id,
+          peers,
+          peerListen,
+          listen: '127.0.0.1:0',
+          data: temporaryFolder(),
+          warmUp: 'off',
+          electionMs: '5000',
+        }
+        return startNode(resolveConfig({ flags, env: {} }).config, { logger, version: '', traces: true })
+      }),
+    )
+    t.after(() => Promise.all(nodes.map((node) => node.stop())))
+    await allFeatures(nodes)
+    const endpoints = nodes.map(({ clientAddress }) => clientAddress)
+
+    let traces = 0
+    /** Checks the trace of a put, and returns the number of nodes that it went through. */
+    async function hopsOf(put: (traceparent: string) => Promise<unknown>): Promise<number> {
+      const id = String(++traces).padStart(32, '0')
+      await put(`00-${id}-${CALLER}-01`)
+      const under = (parent: string) =>
+        bodies.flatMap(spansIn).filter((span) => span.traceId === id && span.parentSpanId === parent)
+      for (let hops = 1, parent = CALLER; ; hops++) {
+        parent = (await until('a span', () => under(parent).find(({ name }) => name === 'balsa.v1.Kv/Put')))
+          .spanId
+        const children = under(parent)
+        if (children.some(({ name }) => name === 'forward')) continue
+        assert.deepEqual(
+          children.slice(0, 3).map(({ name }) => name),
+          ['queue', 'commit', 'apply'],
+        )
+        const disks = children.slice(3).map(({ attributes }) => attributes[0]!.value.stringValue)
+        assert.ok(new Set(disks).size >= 2, String(disks))
+        return hops
+      }
+    }
+
+    const byLibrary = await hopsOf(async (traceparent) => {
+      await using client = new BalsaClient({
+        endpoints,
+        timeoutMs: 30_000,
+        hooks: { onStart: () => ({ traceparent }) },
+      })
+      await client.put('secret', 'v')
+    })
+    assert.equal(byLibrary, 1)
+
+    const byJson = async (endpoint: string, traceparent: string) => {
+      const request = { method: 'POST', headers: { traceparent }, body: '{"key":"aw==","value":"dg=="}' }
+      assert.match(await (await fetch(`http://${endpoint}/v3/kv/put`, request)).text(), /revision/)
+    }
+    const byGrpc = (endpoint: string, traceparent: string) => {
+      const client = new grpc.Client(endpoint, grpc.credentials.createInsecure(), {
+        'grpc.enable_http_proxy': 0,
+      })
+      const same = (bytes: Buffer): Buffer => bytes
+      const metadata = grpc.Metadata.fromHttp2Headers({ traceparent })
+      return new Promise<void>((resolve, reject) => {
+        client.makeUnaryRequest(
+          '/etcdserverpb.KV/Put',
+          same,
+          same,
+          Buffer.from('\n\x01k\x12\x01v'),
+          metadata,
+          (error) => (error ? reject(error) : resolve()),
+        )
+      }).finally(() => client.close())
+    }
+    for (const put of [byJson, byGrpc]) {
+      await put(endpoints[0]!, 'nonsense')
+      await put(endpoints[0]!, `00-${'ab'.repeat(16)}-${CALLER}-00`)
+      const hops: number[] = []
+      for (const endpoint of endpoints) hops.push(await hopsOf((traceparent) => put(endpoint, traceparent)))
+      assert.deepEqual(hops.sort(), [1, 2, 2])
+    }
+    assert.equal(new Set(bodies.flatMap(spansIn).map(({ traceId }) => traceId)).size, traces)
+    assert.doesNotMatch(bodies.join(), /secret/)
+  })
+
+  it('are sent as protobuf at the end, with a warning if the collector refuses', async (t) => {
+    const bodies = await collector(t, 400)
+    process.env.OTEL_SERVICE_NAME = 'our-store'
+    await sendOne()
+    await until('the warning', () => log.includes('cannot send traces'))
+    assert.match(bodies[0]!, /^\n.*our-store.*the last span/s)
+  })
+
+  it('are sent by gRPC', async (t) => {
+    const server = new grpc.Server()
+    t.after(() => server.forceShutdown())
+    let body = ''
+    const Export: grpc.handleUnaryCall<Buffer, Buffer> = ({ request }, answer) => {
+      body += request.toString()
+      answer(null, Buffer.alloc(0))
+    }
+    const path = '/opentelemetry.proto.collector.trace.v1.TraceService/Export'
+    server.addService({ Export: { ...kvMethods.Put, path } }, { Export })
+    const port = await new Promise<number>((resolve) =>
+      server.bindAsync('127.0.0.1:0', grpc.ServerCredentials.createInsecure(), (_, bound) => resolve(bound)),
+    )
+    process.env.OTEL_EXPORTER_OTLP_ENDPOINT = `http://127.0.0.1:${port}`
+    process.env.OTEL_EXPORTER_OTLP_PROTOCOL = 'grpc'
+    await sendOne()
+    await until('the span', () => body.includes('the last span'))
+  })
+
+  it('stay off unless the variables ask for them and are right', async (t) => {
+    assert.equal(await start(), undefined)
+    await collector(t)
+    for (const [name, value, warns] of [
+      ['OTEL_SDK_DISABLED', 'TRUE', false],
+      ['OTEL_TRACES_EXPORTER', 'none', false],
+      ['OTEL_TRACES_EXPORTER', 'zipkin', true],
+      ['OTEL_EXPORTER_OTLP_PROTOCOL', 'udp', true],
+      ['OTEL_EXPORTER_OTLP_ENDPOINT', 'not a URL', true],
+    ] as const) {
+      process.env[name] = value
+      assert.equal(await start(), undefined)
+      assert.equal(log.includes(`traces are off: set ${name}`), warns)
+      process.env[name] = ''
+    }
+  })
+})
