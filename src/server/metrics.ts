@@ -354,6 +354,12 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     read: ({ view }) => view.leases,
   },
   {
+    name: 'balsa_watches',
+    type: 'gauge',
+    help: 'The watches that are open at this node',
+    read: ({ replica }) => replica.watches.size,
+  },
+  {
     name: 'balsa_fast_writes_total',
     type: 'counter',
     labels: ['result'],

@@ -10,6 +10,7 @@ import type { RunningNode } from '../../src/server/node.ts'
 import { healthClient } from '../services/support/plain-client.ts'
 import { askByHttp2 } from '../support/http2-requests.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
+import { until } from '../support/until.ts'
 
 interface Answer {
   readonly status: number | undefined
@@ -99,6 +100,15 @@ describe('the pages of a node', () => {
     )
     for (const path of ['/livez/', '/livez/leader', '/metrics/x'])
       assert.equal((await ask(node, path)).status, 404, path)
+  })
+
+  it('count the open watches', async () => {
+    const count = async () => parse((await ask(node, '/metrics')).text).get('balsa_watches')
+    await using watcher = new BalsaClient({ endpoints: [node.clientAddress] })
+    await watcher.watch({ prefix: 'k' }).begun
+    assert.equal(await count(), 1)
+    await watcher.close()
+    await until('the watch to end', async () => (await count()) === 0)
   })
 
   it('answer HEAD without a body, and refuse other methods and paths', async () => {

@@ -5,6 +5,7 @@ import { etcdTests } from './etcd-tests.ts'
 import { gateway } from './gateway.ts'
 import { kubernetes } from './kubernetes.ts'
 import { patroni } from './patroni.ts'
+import { prometheus } from './prometheus.ts'
 import { proxies } from './proxies.ts'
 import { etcd3gw, tooz } from './python.ts'
 import { Checks, Missing, type Suite } from './suite.ts'
@@ -12,12 +13,15 @@ import { Checks, Missing, type Suite } from './suite.ts'
 const SUITES: readonly Suite[] = [
   ...[gateway, etcd3, etcd3gw, tooz, patroni],
   ...proxies,
+  prometheus,
   ...[etcdctl, etcdTests, kubernetes],
 ]
 
 const names = SUITES.map(({ name }) => name).join(', ')
 const program = new Command('npm run compat --')
-  .description('Programs that were written for etcd, tests of others, and proxies, against fresh nodes.')
+  .description(
+    'Programs that were written for etcd, tests of others, proxies and Prometheus, against fresh nodes.',
+  )
   .argument('[suites...]', `some of ${names}; default: those that take less than two minutes`)
   .option('--all', 'all of them')
   .addHelpText(

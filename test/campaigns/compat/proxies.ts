@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict'
-import { spawn, type ChildProcess } from 'node:child_process'
 import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
-import { appendFileSync, openSync, readFileSync, utimesSync, writeFileSync } from 'node:fs'
+import { readFileSync, utimesSync, writeFileSync } from 'node:fs'
 import type { IncomingMessage } from 'node:http'
 import { request } from 'node:https'
 import { join } from 'node:path'
@@ -14,11 +13,12 @@ import { openBackup } from '../../../src/client/backup.ts'
 import { BalsaClient, type Change } from '../../../src/index.ts'
 import { TestCluster, type Flags } from '../../support/cluster.ts'
 import { reservePorts } from '../../support/ports.ts'
-import { INSTALL_MS, isThere, run } from '../../support/programs.ts'
+import { run } from '../../support/programs.ts'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
 import { Authority, writeFiles } from '../../support/tls/authority.ts'
 import { until } from '../../support/until.ts'
-import { Missing, type Checks, type Suite } from './suite.ts'
+import { programOf, ServerProcess } from './servers.ts'
+import type { Checks, Suite } from './suite.ts'
 
 /**
  * After how much silence these proxies end a stream, in seconds: less than by default, so that nobody has to wait for minutes. A watch
@@ -117,24 +117,13 @@ export const proxies: readonly Suite[] = PROXIES.map((proxy) => ({
   name: proxy.name,
   needs: `${proxy.name}, or micromamba to install it`,
   async run(checks) {
-    const program = await programOf(proxy)
+    const program = await programOf(proxy.name, proxy.version)
     await Promise.all([
       tryProxy(proxy, program, checks, { areSecure: false }),
       tryProxy(proxy, program, checks, { areSecure: true }),
     ])
   },
 }))
-
-async function programOf({ name, version }: Proxy): Promise<string> {
-  if (await isThere(name, version)) return name
-  if (!(await isThere('micromamba', '--version'))) throw new Missing(`there is no ${name}`)
-  const folder = temporaryFolder()
-  const install = ['create', '--yes', '--quiet', '--prefix', folder, '--channel', 'conda-forge', name]
-  await run('micromamba', install, { timeoutMs: INSTALL_MS }).catch((error: Error) => {
-    throw new Missing(`${name} cannot be installed: ${error.message}`)
-  })
-  return join(folder, 'bin', name)
-}
 
 /** @param areSecure whether the nodes have TLS, too */
 async function tryProxy(
@@ -177,7 +166,7 @@ async function tryProxy(
       .replace(/(listen |bind |address: ):?443/, `$1127.0.0.1:${port}`),
   )
   const running = proxy.configure(folder, parts)
-  using child = new ProxyProcess(program, running.args, folder)
+  using child = new ServerProcess(program, running.args, folder)
   const url = `https://localhost:${port}`
   await until(`${proxy.name} to listen`, async () => (await serialAt(port!).catch(() => '')) !== '', {
     evidence: () => child.log,
@@ -302,38 +291,5 @@ async function serialAt(port: number): Promise<string> {
     return socket.getPeerX509Certificate()!.serialNumber
   } finally {
     socket.destroy()
-  }
-}
-
-/** Ends with this process, however that ends. */
-class ProxyProcess implements Disposable {
-  readonly #log: string
-  readonly #child: ChildProcess
-  readonly #end = (): void => void this.#child.kill('SIGTERM')
-
-  constructor(program: string, args: readonly string[], folder: string) {
-    this.#log = join(folder, 'log')
-    const log = openSync(this.#log, 'a')
-    this.#child = spawn(program, args, {
-      cwd: folder,
-      env: { ...process.env, HOME: folder, XDG_CONFIG_HOME: folder, XDG_DATA_HOME: folder },
-      stdio: ['ignore', log, log],
-    })
-    this.#child.on('error', (error) => appendFileSync(this.#log, error.message))
-    process.once('exit', this.#end)
-  }
-
-  get pid(): number {
-    return this.#child.pid!
-  }
-
-  /** The end of what it has logged. */
-  get log(): string {
-    return readFileSync(this.#log, 'utf8').slice(-2000)
-  }
-
-  [Symbol.dispose](): void {
-    process.off('exit', this.#end)
-    this.#end()
   }
 }

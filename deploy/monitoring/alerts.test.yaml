@@ -1,0 +1,209 @@
+# promtool test rules alerts.test.yaml
+# Each alert is silent at first, and fires once the trouble has lasted. There is one sample a minute.
+rule_files: [alerts.yaml]
+
+tests:
+  - name: the leader steps down
+    interval: 1m
+    input_series:
+      - series: up{job="balsa",instance="n1"}
+        values: 1x30
+      - series: balsa_raft_role{job="balsa",instance="n1",role="leader"}
+        values: 1x9 0x20
+    alert_rule_test:
+      - { alertname: BalsaHasNoLeader, eval_time: 10m, exp_alerts: [] }
+      - alertname: BalsaHasNoLeader
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: balsa }
+            exp_annotations:
+              summary: balsa has no leader
+              description: Writes and linearizable reads fail. Start or reconnect a majority of the nodes.
+
+  - name: all nodes are gone
+    interval: 1m
+    input_series:
+      - series: up{job="balsa",instance="n1"}
+        values: 1x9 0x20
+      - series: balsa_raft_role{job="balsa",instance="n1",role="leader"}
+        values: 1x9 stale
+    alert_rule_test:
+      - { alertname: BalsaHasNoLeader, eval_time: 10m, exp_alerts: [] }
+      - alertname: BalsaHasNoLeader
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: balsa }
+            exp_annotations:
+              summary: balsa has no leader
+              description: Writes and linearizable reads fail. Start or reconnect a majority of the nodes.
+
+  - name: a node restarts, and later dies
+    interval: 1m
+    input_series:
+      - series: up{job="balsa",instance="n1"}
+        values: 1 0 1x7 0x20
+    alert_rule_test:
+      - { alertname: BalsaNodeIsNotReady, eval_time: 2m, exp_alerts: [] }
+      - alertname: BalsaNodeIsNotReady
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: balsa, instance: n1 }
+            exp_annotations:
+              summary: n1 is down or not ready
+              description: Its page /readyz, or the end of its log, says why.
+
+  - name: a node is cut off
+    interval: 1m
+    input_series:
+      - series: balsa_ready{job="balsa",instance="n1"}
+        values: 1x9 0x20
+    alert_rule_test:
+      - { alertname: BalsaNodeIsNotReady, eval_time: 11m, exp_alerts: [] }
+      - alertname: BalsaNodeIsNotReady
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: balsa, instance: n1 }
+            exp_annotations:
+              summary: n1 is down or not ready
+              description: Its page /readyz, or the end of its log, says why.
+
+  - name: data is damaged
+    interval: 1m
+    input_series:
+      - series: balsa_alarm{job="balsa",instance="n1"}
+        values: 0 1
+    alert_rule_test:
+      - { alertname: BalsaNeedsAnOperator, eval_time: 0m, exp_alerts: [] }
+      - alertname: BalsaNeedsAnOperator
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: balsa, instance: n1 }
+            exp_annotations:
+              summary: n1 reports damaged data or a nearly full disk
+              description: Run `balsa status` to see which, and follow docs/recovery.md.
+
+  - name: a disk is nearly full
+    interval: 1m
+    input_series:
+      - series: balsa_alarm{job="balsa",instance="n1"}
+        values: 0 0
+      - series: balsa_disk_low{job="balsa",instance="n1"}
+        values: 0 1
+    alert_rule_test:
+      - { alertname: BalsaNeedsAnOperator, eval_time: 0m, exp_alerts: [] }
+      - alertname: BalsaNeedsAnOperator
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: balsa, instance: n1 }
+            exp_annotations:
+              summary: n1 reports damaged data or a nearly full disk
+              description: Run `balsa status` to see which, and follow docs/recovery.md.
+
+  - name: a write never ends
+    interval: 1m
+    input_series:
+      - series: balsa_log_write_running_seconds{job="balsa",instance="n1"}
+        values: 0.2 45
+    alert_rule_test:
+      - { alertname: BalsaDiskHangs, eval_time: 0m, exp_alerts: [] }
+      - alertname: BalsaDiskHangs
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: balsa, instance: n1 }
+            exp_annotations:
+              summary: The disk of n1 has not finished a write for ten seconds
+              description: Look at the kernel's log, and replace the node if its disk has failed.
+
+  - name: syncs become slow
+    interval: 1m
+    input_series:
+      - series: balsa_log_write_duration_seconds_bucket{job="balsa",instance="n1",le="0.01"}
+        values: 0+100x15 1500x20
+      - series: balsa_log_write_duration_seconds_bucket{job="balsa",instance="n1",le="0.5"}
+        values: 0+100x36
+      - series: balsa_log_write_duration_seconds_bucket{job="balsa",instance="n1",le="+Inf"}
+        values: 0+100x36
+    alert_rule_test:
+      - { alertname: BalsaDiskIsSlow, eval_time: 20m, exp_alerts: [] }
+      - alertname: BalsaDiskIsSlow
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: balsa, instance: n1 }
+            exp_annotations:
+              summary: Syncs on n1 often take more than 100 ms
+              description: Give the node a faster disk, or one of its own.
+
+  - name: free space shrinks
+    interval: 1m
+    input_series:
+      - series: balsa_disk_free_bytes{job="balsa",instance="n1"}
+        values: 9000x59 9000-60x120
+    alert_rule_test:
+      - { alertname: BalsaDiskFillsUp, eval_time: 70m, exp_alerts: [] }
+      - alertname: BalsaDiskFillsUp
+        eval_time: 150m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: balsa, instance: n1 }
+            exp_annotations:
+              summary: The disk of n1 will be full within four hours
+              description: Enlarge the disk, delete keys, or keep less history.
+
+  - name: a follower falls behind
+    interval: 1m
+    input_series:
+      - series: balsa_raft_follower_lag_entries{job="balsa",instance="n1",follower="n2"}
+        values: 20x9 50000x20
+    alert_rule_test:
+      - { alertname: BalsaFollowerLags, eval_time: 12m, exp_alerts: [] }
+      - alertname: BalsaFollowerLags
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: balsa, instance: n1, follower: n2 }
+            exp_annotations:
+              summary: n2 stays more than 10,000 entries behind its leader
+              description: It is down, or its disk or network is too slow for the load.
+
+  - name: elections repeat
+    interval: 1m
+    input_series:
+      - series: balsa_raft_leader_changes_total{job="balsa",instance="n1"}
+        values: 1x29 2x29 2+1x10
+    alert_rule_test:
+      - { alertname: BalsaChangesLeaders, eval_time: 59m, exp_alerts: [] }
+      - alertname: BalsaChangesLeaders
+        eval_time: 66m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: balsa }
+            exp_annotations:
+              summary: balsa has changed its leader more than three times in an hour
+              description: Unless nodes were restarted, a disk or the network is too slow for --election-ms.
+
+  - name: overload lasts
+    interval: 1m
+    input_series:
+      - series: balsa_requests_failed_total{job="balsa",instance="n1",code="RESOURCE_EXHAUSTED"}
+        values: 0 9x14 9+50x20
+    alert_rule_test:
+      - { alertname: BalsaRefusesRequests, eval_time: 12m, exp_alerts: [] }
+      - alertname: BalsaRefusesRequests
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: balsa, instance: n1 }
+            exp_annotations:
+              summary: n1 keeps refusing requests
+              description: It has too much load, or too little disk space. The errors of its clients say which.
+
+  - name: a certificate nears its end
+    interval: 1m
+    input_series:
+      - series: balsa_certificate_expiry_timestamp_seconds{job="balsa",instance="n1",port="clients"}
+        values: 1210200x20
+    alert_rule_test:
+      - { alertname: BalsaCertificateExpires, eval_time: 9m, exp_alerts: [] }
+      - alertname: BalsaCertificateExpires
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: balsa, instance: n1, port: clients }
+            exp_annotations:
+              summary: A certificate of n1 expires within two weeks
+              description: Renew it, for example with `balsa certs renew`. The node needs no restart.

@@ -1,0 +1,79 @@
+# Alert rules for Prometheus. Give each cluster a job of its own with "balsa" in its name: a node that is down is known only by its job.
+groups:
+  - name: balsa
+    rules:
+      - alert: BalsaHasNoLeader
+        expr: count by (job) (up{job=~".*balsa.*"} or balsa_ready) unless on (job) balsa_raft_role{role="leader"} == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.job }} has no leader'
+          description: Writes and linearizable reads fail. Start or reconnect a majority of the nodes.
+
+      - alert: BalsaNodeIsNotReady
+        expr: up{job=~".*balsa.*"} == 0 or balsa_ready == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} is down or not ready'
+          description: Its page /readyz, or the end of its log, says why.
+
+      - alert: BalsaNeedsAnOperator
+        expr: balsa_alarm == 1 or balsa_disk_low == 1
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} reports damaged data or a nearly full disk'
+          description: Run `balsa status` to see which, and follow docs/recovery.md.
+
+      - alert: BalsaDiskHangs
+        expr: balsa_log_write_running_seconds > 10
+        labels: { severity: critical }
+        annotations:
+          summary: 'The disk of {{ $labels.instance }} has not finished a write for ten seconds'
+          description: Look at the kernel's log, and replace the node if its disk has failed.
+
+      - alert: BalsaDiskIsSlow
+        expr: histogram_quantile(0.99, rate(balsa_log_write_duration_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Syncs on {{ $labels.instance }} often take more than 100 ms'
+          description: Give the node a faster disk, or one of its own.
+
+      - alert: BalsaDiskFillsUp
+        expr: predict_linear(balsa_disk_free_bytes[1h], 4 * 3600) < 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The disk of {{ $labels.instance }} will be full within four hours'
+          description: Enlarge the disk, delete keys, or keep less history.
+
+      - alert: BalsaFollowerLags
+        expr: balsa_raft_follower_lag_entries > 10000
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.follower }} stays more than 10,000 entries behind its leader'
+          description: It is down, or its disk or network is too slow for the load.
+
+      - alert: BalsaChangesLeaders
+        expr: max by (job) (increase(balsa_raft_leader_changes_total[1h])) > 3
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.job }} has changed its leader more than three times in an hour'
+          description: Unless nodes were restarted, a disk or the network is too slow for --election-ms.
+
+      - alert: BalsaRefusesRequests
+        expr: sum by (job, instance) (rate(balsa_requests_failed_total{code="RESOURCE_EXHAUSTED"}[5m])) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} keeps refusing requests'
+          description: It has too much load, or too little disk space. The errors of its clients say which.
+
+      - alert: BalsaCertificateExpires
+        expr: balsa_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: 'A certificate of {{ $labels.instance }} expires within two weeks'
+          description: Renew it, for example with `balsa certs renew`. The node needs no restart.
