@@ -53,6 +53,7 @@ describe('balsa cluster start', () => {
       assert.match(text, ready)
       const endpoints = nodes.map(({ clientAddress }) => clientAddress).join(',')
       assert.ok(text.includes(`\n  npx balsa put greeting hello --endpoints ${endpoints}\n`), text)
+      assert.ok(text.includes(`\n  http://${nodes[0]!.clientAddress}/console\n`), text)
       assert.doesNotMatch(text, /existing data/)
 
       world.signals.emit('SIGINT')

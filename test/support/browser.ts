@@ -34,7 +34,7 @@ export interface TabOptions extends BrowserContextOptions {
   readonly expectedErrors?: RegExp
 }
 
-/** Opens the console of the node at `host:port`, at a route such as `keys?prefix=app/`. */
+/** Opens the console of the node at `host:port` or `https://host:port`, at a route such as `keys?prefix=app/`. */
 export async function openConsole(
   browser: Browser,
   address: string,
@@ -47,7 +47,7 @@ export async function openConsole(
   page.on('console', (message) => {
     if (message.type() === 'error' && !expectedErrors?.test(message.text())) errors.push(message.text())
   })
-  await page.goto(`http://${address}/console#/${route}`)
+  await page.goto(`${address.includes('://') ? '' : 'http://'}${address}/console#/${route}`)
   return {
     page,
     async [Symbol.asyncDispose]() {

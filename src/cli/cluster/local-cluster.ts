@@ -37,6 +37,7 @@ interface LocalClusterOptions {
   readonly say: (text: string) => void
   /** Example commands to type in another terminal. */
   readonly usage: readonly string[]
+  readonly consoleUrl: string
   readonly connect: () => Promise<CliClient>
   /** The relay through which the nodes are connected, if there is one. */
   readonly relay?: Relay | undefined
@@ -249,7 +250,7 @@ export class LocalCluster {
   }
 
   #heard(status: ClusterStatus): void {
-    const { say, usage } = this.#options
+    const { say, usage, consoleUrl } = this.#options
     const { leader, term } = status
     this.#seeStarts(status)
     if (!leader || this.#dead.has(leader) || leader === this.#leader) return
@@ -260,6 +261,7 @@ export class LocalCluster {
     }
     this.#ready = true
     say(`The cluster is ready: ${leader} leads (term ${term}).`)
+    say(`\nIn a browser:\n  ${consoleUrl}`)
     say(`\nIn another terminal:\n${usage.join('\n')}\n\nCtrl-C stops all nodes.`)
   }
 

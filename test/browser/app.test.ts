@@ -1,0 +1,85 @@
+import assert from 'node:assert/strict'
+import { after, before, describe, it } from 'node:test'
+import type { Browser } from 'playwright-core'
+import { BalsaClient } from '../../src/index.ts'
+import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
+import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
+import { type LiveNode, startLiveNode } from '../support/live-cluster.ts'
+import { temporaryFolder } from '../support/temporary-folder.ts'
+import { Authority, writeFiles } from '../support/tls/authority.ts'
+import { until } from '../support/until.ts'
+
+describe('the frame of the console', { skip: NO_BROWSER }, () => {
+  let browser: Browser
+  let node: LiveNode
+  before(async () => {
+    browser = await launchBrowser()
+    node = await startLiveNode()
+  })
+  after(() => Promise.all([browser.close(), node.stop()]))
+
+  it('works by keyboard, and remembers the theme', async () => {
+    await using tab = await openConsole(browser, node.clientAddress, 'nowhere')
+    const { page } = tab
+    await page.getByRole('heading', { name: 'There is no such page' }).waitFor()
+    await page.keyboard.press('?')
+    await page.getByRole('dialog').waitFor()
+    await assertAccessible(page)
+    await page.keyboard.press('Escape')
+    await page.getByRole('dialog').waitFor({ state: 'hidden' })
+    await page.getByLabel('Theme').selectOption('dark')
+    await page.reload()
+    assert.equal(await page.evaluate('getComputedStyle(document.body).colorScheme'), 'dark')
+  })
+
+  it('says when the connection is lost, and recovers by itself', async () => {
+    await using tab = await openConsole(browser, node.clientAddress, '', { expectedErrors: /net::ERR_/ })
+    const notice = tab.page.getByRole('alert').getByText('Reconnecting')
+    await tab.page.context().setOffline(true)
+    await notice.waitFor()
+    await tab.page.context().setOffline(false)
+    await notice.waitFor({ state: 'hidden' })
+  })
+
+  it('says what to do under a name that the node does not know', async () => {
+    const address = node.clientAddress.replace('127.0.0.1', 'other.test')
+    await using tab = await openConsole(browser, address, '', { expectedErrors: /403/ })
+    await tab.page.getByRole('alert').getByText('--cors').waitFor()
+  })
+
+  it('logs in and out over TLS', async () => {
+    const authority = await Authority.create()
+    const { cert, key } = await writeFiles(temporaryFolder(), 'n1', await authority.issue('n1'), authority.ca)
+    await using secure = await startLiveNode({ tlsCert: cert, tlsKey: key })
+    await using client = new BalsaClient({ endpoints: [secure.clientAddress], tls: { ca: authority.ca } })
+    await requireLogin(client)
+    const options = { ignoreHTTPSErrors: true, expectedErrors: /401/ }
+    await using tab = await openConsole(browser, `https://${secure.clientAddress}`, '', options)
+    const { page } = tab
+    await page.getByLabel('User').fill('root')
+    await page.getByLabel('Password').fill('a guess')
+    await page.keyboard.press('Enter')
+    await page.getByRole('alert').getByText('the user or the password is wrong').waitFor()
+    await assertAccessible(page)
+    await page.getByLabel('Password').fill('a long secret')
+    await page.keyboard.press('Enter')
+    await page.getByRole('button', { name: 'Log out root' }).click()
+    await page.getByRole('heading', { name: 'Log in' }).waitFor()
+  })
+
+  it('asks for no password that could be overheard', async () => {
+    await using plain = await startLiveNode({ advertise: 'node.test:7001' })
+    await using client = new BalsaClient({ endpoints: [plain.clientAddress] })
+    await requireLogin(client)
+    await using tab = await openConsole(browser, plain.clientAddress.replace('127.0.0.1', 'node.test'))
+    await tab.page.getByRole('heading', { name: 'Logging in needs TLS' }).waitFor()
+    assert.equal(await tab.page.getByLabel('Password').count(), 0)
+  })
+})
+
+async function requireLogin(client: BalsaClient): Promise<void> {
+  await until('all features', async () => (await client.status()).nodes[0]?.featureLevel === NEWEST_LEVEL)
+  await client.changeRights({ action: 'addUser', user: 'root', password: 'a long secret' })
+  await client.changeRights({ action: 'grantRole', user: 'root', role: 'root' })
+  await client.changeRights({ action: 'enable' })
+}
