@@ -88,7 +88,8 @@ export class Leases {
    * Grants a lease for one key of a transaction. Ask `roomRefusal` first.
    *
    * @param ordinal the number of leases that the entry has granted before. It goes into the high bits of the id: consecutive ids
-   * would be those of the next entries, and each later grant would have to search past all of them.
+   * would be those of the next entries, and each later grant would have to search past all of them. A transaction has at most
+   * 10,000 steps, nested ones included, so the id stays below 2⁶², and below those of tokens.
    */
   grantInTransaction(ttlMs: number, index: number, ordinal: number): Lease {
     return this.#grantFrom((BigInt(ordinal) << 48n) + BigInt(index), ttlMs, index, true)

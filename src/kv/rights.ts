@@ -110,6 +110,13 @@ export class Rights {
     return { ...this.table, users: this.table.users.map((user) => ({ ...user, password: NO_BYTES })) }
   }
 
+  /** One user and their roles, without the password. */
+  shownOf(user: string | undefined): RightsTable {
+    const users = this.shown.users.filter(({ name }) => name === user)
+    const roles = this.table.roles.filter(({ name }) => users[0]?.roles.includes(name))
+    return { ...this.table, users, roles }
+  }
+
   #allowanceOf(name: string): Allowance | undefined {
     if (!this.#allowances.has(name)) this.#allowances.set(name, this.#allowance(name))
     return this.#allowances.get(name)
@@ -283,11 +290,13 @@ export interface Reading {
   readonly range?: KeyRange | undefined
   /** All users and roles. */
   readonly rights?: boolean | undefined
+  /** With `rights`: only the caller and their roles. */
+  readonly own?: boolean | undefined
 }
 
 /** The rights that a read needs. If it asks for the keys of leases, it needs the right to read them, too. */
-export function needsOfRead({ keys, range, rights }: Reading): Needs {
-  if (rights) return ADMINISTRATION
+export function needsOfRead({ keys, range, rights, own }: Reading): Needs {
+  if (rights) return own ? NOTHING : ADMINISTRATION
   if (range !== undefined) return { read: [range], write: [] }
   return { read: keys.map(rangeOf), write: [] }
 }

@@ -77,6 +77,8 @@ export interface ReadCall {
   readonly leases?: LeaseQuery | undefined
   /** If it is true, there is nothing else: it asks for all users and roles. */
   readonly rights?: boolean | undefined
+  /** With `rights`: only the caller and their roles. */
+  readonly own?: boolean | undefined
   /** The revision to read at; 0: the present. */
   readonly revision: number
   /** The leader may answer without asking the others, as long as its lease holds (§6.4.1). Default: no. */

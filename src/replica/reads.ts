@@ -224,8 +224,10 @@ export class WaitingReads {
     if (reply.congested) return refuse(call, tooBusy())
     const denied = this.#denied(call)
     if (denied !== undefined) return refuse(call, denied)
-    if (call.rights)
-      return reply.found(id, machine.revision, [], { ...NO_REST, rights: machine.rights.shown })
+    if (call.rights) {
+      const rights = call.own ? machine.rights.shownOf(reply.user) : machine.rights.shown
+      return reply.found(id, machine.revision, [], { ...NO_REST, rights })
+    }
     if (leases !== undefined) return this.#parts.leases.answer(call, leases)
     if (range !== undefined) return this.#long.begin(machine.readRange(range, revision, maxAnswerBytes), call)
     if (revision !== 0) return this.#long.begin(machine.readAt(keys, revision, maxAnswerBytes), call)

@@ -49,6 +49,8 @@ export interface ReadRequest {
   readonly leases?: LeaseQuery | undefined
   /** If it is true, there is nothing else: it asks for all users and roles. */
   readonly rights?: boolean | undefined
+  /** With `rights`: only the caller and their roles. */
+  readonly own?: boolean | undefined
   readonly consistency: Consistency
   /** Read the keys as of this revision of the store. 0 for the latest. */
   readonly revision: number
@@ -109,6 +111,7 @@ export const READ_REQUEST: Fields<ReadRequest & { readonly readContext?: undefin
   range: [5, optional(rangeQuery, 'a range')],
   leases: [6, optional(leaseQuery, 'leases')],
   rights: [7, unlessZero(bool)],
+  own: [8, unlessZero(bool)],
 } as const)
 
 export const readRequest: MessageType<ReadRequest> = converted<ReadRequest, ReadRequest>(

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { after, before, describe, it } from 'node:test'
 import { splitWords } from '../../src/cli/shell-words.ts'
-import { UnavailableError } from '../../src/errors.ts'
+import { BalsaClient, UnavailableError } from '../../src/index.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { balsa, balsaIn } from './support/balsa.ts'
@@ -107,6 +107,10 @@ describe('balsa completion', () => {
       'user add ada secret-2',
       'role add app',
       'role grant app read app/ --prefix',
+      'role grant app read many/a7',
+      'role grant app write many/z',
+      'role add others',
+      'role grant others read odd --prefix',
       'user grant ada app',
       'auth enable',
     ]
@@ -121,7 +125,20 @@ describe('balsa completion', () => {
       assert.equal(exitCode, 0, errors)
     }
     assert.deepEqual(await complete('get --user ada:secret-2 app/n'), ['app/name'])
-    assert.deepEqual(await complete('get --user ada:secret-2 many/'), [])
+    assert.deepEqual(await complete('get --user ada:secret-2 '), ['app/', 'many/'])
+    assert.deepEqual(await complete('get --user ada:secret-2 a'), ['app/'])
+    assert.deepEqual(await complete('get --user ada:secret-2 many/'), ['many/a7'])
+    assert.deepEqual(await complete('get --user ada:secret-2 o'), [])
     assert.deepEqual(await complete('get app/n'), [])
+
+    const login = { user: 'ada', password: 'secret-2' }
+    await using ada = new BalsaClient({ endpoints: cluster.addresses, timeoutMs: 30_000, login })
+    const { users, roles } = await ada.rights({ own: true })
+    assert.deepEqual(
+      [...users, ...roles].map(({ name }) => name),
+      ['ada', 'app'],
+    )
+    await assert.rejects(ada.rights(), { code: 'PERMISSION_DENIED' })
+    await assert.rejects(cluster.client.rights({ own: true }), { code: 'UNAUTHENTICATED' })
   })
 })

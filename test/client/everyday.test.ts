@@ -115,6 +115,16 @@ describe('a client of a live node', () => {
       await Promise.all([once(lock.signal, 'abort'), one.delete(lock.key)])
     })
 
+    it('grants no permission, which would be for keys outside of it', async () => {
+      await client.changeRights({ action: 'addRole', role: 'team' })
+      const change = { action: 'grantPermission', role: 'team', range: { prefix: '' }, read: true } as const
+      await assert.rejects(client.namespace('team/').changeRights(change), /names whole keys/)
+      assert.deepEqual(
+        (await client.rights()).roles.flatMap(({ permissions }) => permissions),
+        [],
+      )
+    })
+
     it('refuses an empty prefix or key, and a key that is too long with the prefix', async () => {
       for (const prefix of ['', undefined, 7])
         assert.throws(() => client.namespace(prefix as never), /the prefix of a namespace/)
@@ -150,6 +160,16 @@ describe('a client of a live node', () => {
       })
       await until('the keys to expire', async () => (await brief.count({})) === 1)
       for (const key of 'abcde') assert.deepEqual(await keysOf(brief.history(key)), [key, key])
+    })
+
+    // The number of each lease goes into the high bits of its id, which has room for 32,767.
+    it('counts the puts of nested transactions together', async () => {
+      const then = ['a', 'b'].map((name) => ({
+        transaction: {
+          then: Array.from({ length: 5000 }, (_, i) => ({ put: `${name}${i}`, value: '', ...HOUR })),
+        },
+      }))
+      await assert.rejects(client.transaction({ then }), /conditions and steps/)
     })
 
     it('answers a cas as without one', async () => {

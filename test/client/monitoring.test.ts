@@ -121,13 +121,14 @@ describe('the events of a client', () => {
 })
 
 describe('the events of a mirror', () => {
-  it('follow its connection, whatever its listeners throw', async () => {
+  it('follow its connection, whatever the listeners for it throw', async () => {
     const { cluster, client, clock, n1, lines } = start()
     n1.handler = () => ({ type: 'read', revision: 1, entries: [] })
     const [mirror] = await Promise.all([client.mirror({ prefix: 'k' }), clock.advance(20)])
     const events: string[] = []
     for (const event of ['connect', 'disconnect', 'change'] as const)
-      mirror.on(event, broken).on(event, () => events.push(`${event} ${mirror.connected}`))
+      mirror.on(event, () => events.push(`${event} ${mirror.connected}`))
+    mirror.prependListener('connect', broken).prependListener('disconnect', broken)
     const change = async (revision: number): Promise<void> => {
       const key = Buffer.from('k')
       const entry = { key, value: key, createRevision: 2, modRevision: revision, version: 1, lease: 0n }
@@ -138,12 +139,16 @@ describe('the events of a mirror', () => {
     await change(2)
     cluster.watches.at(-1)!.listener.closed(undefined)
     await clock.advance(1000)
+    // A program that has failed to take a change must hear of it.
+    const failure = new InvalidArgumentError('not taken')
+    const errors: Error[] = []
+    mirror.on('error', (error) => errors.push(error))
+    mirror.on('change', () => assert.fail(failure))
     await change(3)
-    mirror.close()
-    await clock.advance(1)
+    assert.deepEqual(errors, [failure])
     const round = ['connect true', 'change true', 'disconnect false']
     assert.deepEqual(events, [...round, ...round])
-    assert.ok(lines.includes('a listener for change failed'))
+    assert.ok(lines.includes('a listener for connect failed'))
   })
 })
 

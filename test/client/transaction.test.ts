@@ -232,6 +232,18 @@ describe('client.update', () => {
     assert.deepEqual([text('n'), calls, revision], ['21', 3, replica.machine.revision])
   })
 
+  it('says that nothing was written if others are faster until the time-out', async () => {
+    const { ended, replica } = await clusterWith({ n: '1' })
+    const overtaken = (): string => {
+      replica.put('n', 'theirs')
+      return 'mine'
+    }
+    await assert.rejects(
+      ended((client) => client.update('n', overtaken, { timeoutMs: 200 })),
+      { code: 'TIMEOUT', message: /others kept changing the key/ },
+    )
+  })
+
   it('leaves a key its lease, and starts anew if that has ended meanwhile', async () => {
     const { ended, replica, text } = await clusterWith({})
     const { machine } = replica

@@ -1,11 +1,10 @@
-import { isUtf8 } from 'node:buffer'
 import { readdir } from 'node:fs/promises'
 import type { Command, Option } from 'commander'
 import { commandIn, commandOf, partsOf } from '../command-line.ts'
 import type { CliContext } from '../context.ts'
 import { ExitCode } from '../failure.ts'
-import { globalOptions } from '../global-options.ts'
 import { addCommands, type Commands, newProgram } from '../run.ts'
+import { keysFor } from './keys.ts'
 
 /** What the word under the cursor can become. One that ends in `/` is a folder, and gets no space after it. */
 export interface Candidate {
@@ -19,10 +18,6 @@ type Expected = readonly Candidate[] | 'keys' | 'files'
 /** Operands are recognised by their names in the help, so a new command completes without further ado. */
 const KEY_NAMES = /^(?:keys?|prefix|from|to)$/
 const FILE_NAMES = /^(?:file|dir|folder|path)\b/
-
-/** Time limit for the keys unless the line gives one, in milliseconds. The prompt is frozen meanwhile. */
-const KEYS_MS = 500
-const MOST_KEYS = 500
 
 /** Characters that a terminal would obey, or that the command line refuses. */
 const UNTYPABLE = /[\p{Cc}\p{Bidi_Control}\u2028\u2029\uFFFD]/u
@@ -69,7 +64,7 @@ export async function candidatesFor(
     // No cluster, no right to read or a wrong option: the command will say so, but a prompt is no place for it.
     const keys = await keysFor(start, words, program, context).catch(() => [])
     // Whoever names a key `--prefix` must not make it an option of somebody else's `delete`.
-    expected = keys.filter(({ word }) => !takesOptions || !word.startsWith('-'))
+    expected = keys.filter((key) => !takesOptions || !key.startsWith('-')).map((word) => ({ word }))
   }
   return matching([...subcommands, ...expected], start).map((each) => ({ ...each, word: lead + each.word }))
 }
@@ -141,30 +136,4 @@ function expectedFor(name: string, choices: readonly string[] | undefined): Expe
   if (KEY_NAMES.test(name)) return 'keys'
   if (FILE_NAMES.test(name)) return 'files'
   return (choices ?? (name.includes('|') ? name.split('|') : [])).map((word) => ({ word }))
-}
-
-/** The keys with a prefix, each up to the next `/`. Asks the cluster that the words name, as the user that they name. */
-async function keysFor(
-  prefix: string,
-  words: readonly string[],
-  program: Command,
-  context: CliContext,
-): Promise<Candidate[]> {
-  if (words.includes('--hex') || words.includes('--base64')) return []
-  program.parseOptions([...words])
-  const { endpoints, tls, login, isPatient, timeoutMs: givenMs } = globalOptions(program, context.env)
-  const timeoutMs = isPatient ? givenMs : KEYS_MS
-  const client = context.shellClient ?? (await context.connect({ endpoints, timeoutMs, tls, login }))
-  try {
-    // A stale read needs no leader.
-    const options = { timeoutMs, consistency: 'stale' } as const
-    const keys: Uint8Array[] = []
-    for await (const { key } of client.list(prefix, { ...options, limit: MOST_KEYS })) keys.push(key)
-    // A shell inserts what all candidates begin with. With the last key among them, that holds for those left out, too.
-    if (keys.length === MOST_KEYS)
-      for await (const key of client.keys({ prefix }, { ...options, limit: 1, reverse: true })) keys.push(key)
-    return keys.filter((key) => isUtf8(key)).map((key) => ({ word: Buffer.from(key).toString() }))
-  } finally {
-    if (client !== context.shellClient) await client.close()
-  }
 }

@@ -1,0 +1,91 @@
+import { isUtf8 } from 'node:buffer'
+import type { Command } from 'commander'
+import type { ReadOptions } from '../../client/arguments.ts'
+import type { RolePermission } from '../../client/rights.ts'
+import type { Range } from '../../client/scan.ts'
+import { PermissionDeniedError } from '../../errors.ts'
+import type { CliClient, CliContext } from '../context.ts'
+import { globalOptions } from '../global-options.ts'
+
+/** Time limit for the keys unless the line gives one, in milliseconds. The prompt is frozen meanwhile. */
+const KEYS_MS = 500
+const MOST_KEYS = 500
+
+/** The keys with a prefix, each up to the next `/`. Asks the cluster that the words name, as the user that they name. */
+export async function keysFor(
+  prefix: string,
+  words: readonly string[],
+  program: Command,
+  context: CliContext,
+): Promise<string[]> {
+  if (words.includes('--hex') || words.includes('--base64')) return []
+  program.parseOptions([...words])
+  const { endpoints, tls, login, isPatient, timeoutMs: givenMs } = globalOptions(program, context.env)
+  const timeoutMs = isPatient ? givenMs : KEYS_MS
+  const client = context.shellClient ?? (await context.connect({ endpoints, timeoutMs, tls, login }))
+  try {
+    // A stale read needs no leader.
+    const options = { timeoutMs, consistency: 'stale' } as const
+    const keys = await childrenOf(prefix, client, options).catch((error: unknown) => {
+      if (error instanceof PermissionDeniedError) return readableChildrenOf(prefix, client, options)
+      throw error
+    })
+    const names = new Set(keys.filter((key) => isUtf8(key)).map((key) => Buffer.from(key).toString()))
+    return [...names]
+  } finally {
+    if (client !== context.shellClient) await client.close()
+  }
+}
+
+async function childrenOf(prefix: string, client: CliClient, options: ReadOptions): Promise<Uint8Array[]> {
+  const keys: Uint8Array[] = []
+  for await (const { key } of client.list(prefix, { ...options, limit: MOST_KEYS })) keys.push(key)
+  return withLast(keys, { prefix }, client, options)
+}
+
+/** For a user who may not read all keys with the prefix: looks into each range that their roles grant. */
+async function readableChildrenOf(
+  prefix: string,
+  client: CliClient,
+  options: ReadOptions,
+): Promise<Uint8Array[]> {
+  const start = Buffer.from(prefix)
+  const { roles } = await client.rights({ own: true, timeoutMs: options.timeoutMs })
+  const ranges = roles
+    .flatMap(({ permissions }) => permissions.filter(({ read }) => read))
+    .flatMap((granted) => overlapOf(granted, start) ?? [])
+  const found = await Promise.all(
+    ranges.map(async (range) => {
+      const keys: Uint8Array[] = []
+      for await (const key of client.keys(range, { ...options, limit: MOST_KEYS })) keys.push(key)
+      return withLast(keys, range, client, options)
+    }),
+  )
+  const folded = (key: Uint8Array) =>
+    key.subarray(0, Buffer.from(key).indexOf('/', start.length) + 1 || key.length)
+  return found
+    .flat()
+    .map(folded)
+    .sort((one, other) => Buffer.compare(one, other))
+}
+
+/** A shell inserts what all candidates begin with. With the last key among them, that holds for those left out, too. */
+async function withLast(
+  keys: Uint8Array[],
+  range: Range,
+  client: CliClient,
+  options: ReadOptions,
+): Promise<Uint8Array[]> {
+  if (keys.length === MOST_KEYS)
+    for await (const key of client.keys(range, { ...options, limit: 1, reverse: true })) keys.push(key)
+  return keys
+}
+
+/** The part of a granted range whose keys begin with the prefix, if any. */
+function overlapOf(granted: RolePermission, prefix: Uint8Array): Range | undefined {
+  // No text has this byte.
+  const end = Buffer.concat([prefix, Buffer.of(0xff)])
+  const from = Buffer.compare(granted.from, prefix) > 0 ? granted.from : prefix
+  const to = granted.to !== undefined && Buffer.compare(granted.to, end) < 0 ? granted.to : end
+  return Buffer.compare(from, to) < 0 ? { from, to } : undefined
+}
