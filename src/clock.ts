@@ -38,6 +38,11 @@ export function queueMicrotask(run: () => void): void {
   void Promise.resolve().then(run)
 }
 
+/** Returns milliseconds since 1970, with fractions. Never goes back, and so may drift from the time of day. */
+export function machineTime(): number {
+  return performance.timeOrigin + performance.now()
+}
+
 /** Waits for `done`, but not longer than this time. Rejects if `done` does. */
 export async function atMost(clock: Clock, milliseconds: number, done: Promise<void>): Promise<void> {
   await new Promise<void>((resolve, reject) => {

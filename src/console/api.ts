@@ -1,10 +1,14 @@
 // The requests and answers of the console. The browser imports this file, too, so it has only types.
 import type { ErrorCode, ErrorReason } from '../errors.ts'
+import type { NodeAction, RaftAnswer } from './raft/types.ts'
 
 /** The methods by name. Each is `POST /console/api/NAME`, with JSON both ways. */
 export interface Api {
   session(request: object): Session
   login(request: { readonly user: string; readonly password: string }): { readonly token: string }
+  raft(request: object): RaftAnswer
+  /** If the node is going to end itself, `moveTo` is the address of another one. */
+  controlNode(request: { readonly id: string; readonly action: NodeAction }): { readonly moveTo?: string }
 }
 
 export type RequestOf<Name extends keyof Api> = Parameters<Api[Name]>[0]

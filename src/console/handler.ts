@@ -74,22 +74,21 @@ async function callerOf(
   response.once('close', () => {
     if (!response.writableFinished) gone.abort()
   })
-  const isSecure = isTlsOrLoopback(request)
+  const isLoopback = usesLoopback(request)
+  const isSecure = isLoopback || request.headers.origin!.startsWith('https://')
   const authorization = isSecure ? request.headers.authorization : undefined
   const user = await callers.userOf({ authorization })
   let cancelled: (() => void) | undefined
   signal.addEventListener('abort', () => cancelled?.())
-  return { authorization, user, isSecure, signal, whenCancelled: (run) => void (cancelled = run) }
+  return { authorization, user, isSecure, isLoopback, signal, whenCancelled: (run) => void (cancelled = run) }
 }
 
 /**
  * Goes by the address that the browser uses, because the socket misleads both ways: a proxy on this machine may be reached in the
  * clear, and a container's port that is published on loopback is reached through a bridge.
  */
-function isTlsOrLoopback({ headers: { origin = '', host = '' } }: PlainRequest): boolean {
-  return (
-    origin.startsWith('https://') || (LOOPBACK.test(origin.replace('http://', '')) && LOOPBACK.test(host))
-  )
+function usesLoopback({ headers: { origin = '', host = '' } }: PlainRequest): boolean {
+  return LOOPBACK.test(origin.replace(/^https?:\/\//, '')) && LOOPBACK.test(host)
 }
 
 async function jsonOf(request: PlainRequest, mostBytes: number): Promise<object> {

@@ -6,12 +6,17 @@ import type { NodeDescription } from '../services/cluster-service.ts'
 import type { Forwarder } from '../services/forwarder.ts'
 import type { Caller, Ways } from '../services/routed-request.ts'
 import type { AnswerOf, Api, RequestOf } from './api.ts'
+import type { RecordingNode } from './raft/recorder.ts'
+import type { ControlNode } from './raft/types.ts'
 
 /** The parts of a node that the console's methods use. */
 export interface ConsoleParts {
   readonly config: NodeConfig
   readonly description: NodeDescription
   readonly replica: Replica
+  readonly core: Pick<RecordingNode, 'report' | 'now'>
+  /** Undefined unless the node belongs to a local cluster. */
+  readonly controlNode: ControlNode | undefined
   readonly ways: Ways
   readonly callers: Callers
   readonly forwarder: Forwarder
@@ -23,6 +28,7 @@ export interface ConsoleCaller extends Caller {
   readonly user: string | undefined
   /** True if it uses TLS or loopback. */
   readonly isSecure: boolean
+  readonly isLoopback: boolean
   /** Aborted if it goes away before it has the answer. */
   readonly signal: AbortSignal
 }

@@ -1,9 +1,11 @@
 import type { ConsoleParts, Methods } from './method.ts'
+import { raftMethods } from './raft/methods.ts'
 import { sessionMethods } from './session.ts'
 
 /** Returns all methods of the console. */
 export function consoleMethods(parts: ConsoleParts): Methods {
   return {
     ...sessionMethods(parts),
+    ...raftMethods(parts),
   }
 }

@@ -1,6 +1,8 @@
 import type { Logger } from 'pino'
 import { systemClock } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
+import type { ConsoleParts } from '../console/method.ts'
+import { REPORT, reportHandler } from '../console/raft/gatherer.ts'
 import { jsonGateway } from '../etcd/json/gateway.ts'
 import { etcdServices } from '../etcd/services.ts'
 import type { LoadedReplica } from '../replica/loading.ts'
@@ -28,7 +30,7 @@ import { addReflection } from './reflection.ts'
 import { digestsHandler, type Upkeep } from './upkeep.ts'
 import { logLevelHere } from '../services/log-level-service.ts'
 
-export interface ServicesParts {
+export interface ServicesParts extends Pick<ConsoleParts, 'core' | 'controlNode'> {
   readonly config: NodeConfig
   readonly loaded: LoadedReplica
   readonly replica: Replica
@@ -100,6 +102,7 @@ export function addServices(parts: ServicesParts): {
     ]),
   )
   peers.answerCalls(calls)
+  peers.answerCalls(new Map([[REPORT.path, reportHandler(() => parts.core.report())]]))
   peers.answerStreams(new Map([[kvMethods.Exchange.path, exchanges.handleForwarded]]))
   const etcd = etcdServices({
     ...{ id, clusterId, ways, atLeader, callers, replica, clock: systemClock() },
@@ -128,6 +131,8 @@ export function addServices(parts: ServicesParts): {
   peers.addService({ StateDigests }, { StateDigests: digests })
   const gateway = jsonGateway(etcd)
   const webConsole = lazyConsole({
+    core: parts.core,
+    controlNode: parts.controlNode,
     config,
     description,
     replica,

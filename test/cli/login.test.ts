@@ -47,6 +47,7 @@ describe('the user of a command', () => {
     await using manager = await manage({
       add: (login) => Promise.resolve(logins.push(login)).then(() => ({}) as NodeLayout),
       remove: () => assert.fail('nothing is removed'),
+      control: () => assert.fail('nothing is stopped'),
     })
     for (const login of [undefined, { user: 'ann', password: 'a:b' }, { token: 'a.1.b' }])
       await askManager(manager.url, 'PUT', 'nodes', login)

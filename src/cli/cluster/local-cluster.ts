@@ -2,6 +2,7 @@ import { existsSync, mkdirSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { ClusterStatus } from '../../client/status.ts'
+import type { NodeAction } from '../../server/node.ts'
 import { lives, processOf } from '../../tools/chaos/local/processes.ts'
 import { listenForFaults } from '../../tools/chaos/relay/control.ts'
 import type { Relay } from '../../tools/chaos/relay/relay.ts'
@@ -11,7 +12,7 @@ import type { StopSignal } from '../signals.ts'
 import { fileEntry, writeClusterFile, type Founder } from './cluster-file.ts'
 import { placeOf, type NodeLayout, type Place } from './layout.ts'
 import { startProgress } from './log-tail.ts'
-import { manage } from './manager.ts'
+import { manage, MANAGER_VARIABLE } from './manager.ts'
 import { PEER_PORT_OFFSET, portsAt, takenPorts } from './ports.ts'
 import { endProcess, Supervisor, type NodeDeath } from './supervisor.ts'
 
@@ -61,7 +62,7 @@ export class LocalCluster {
   #client: CliClient | undefined
   /** The address at which this process takes commands. Written into the file. */
   #commandAddresses: { readonly control?: string | undefined; readonly manager?: string } = {}
-  /** Nodes are added and removed one after the other. */
+  /** Nodes are added, removed, stopped and started one after the other. */
   #changing: Promise<unknown> = Promise.resolve()
   #leader: string | undefined
   #ready = false
@@ -89,7 +90,7 @@ export class LocalCluster {
     await using manager = await manage(this)
     await using control = relay && (await listenForFaults(relay, (id) => this.restart(id)))
     this.#commandAddresses = { control: control?.address, manager: manager.url }
-    this.#supervisor.start()
+    this.#supervisor.start({ [MANAGER_VARIABLE]: manager.url })
     for (const { id } of this.#layout) {
       const pid = this.#supervisor.pid(id)
       if (pid !== undefined) this.#pids.set(id, pid)
@@ -130,6 +131,24 @@ export class LocalCluster {
     this.#pids.set(id, pid)
     this.#writeFile()
     this.#options.say(`${id} is started again (pid ${pid}), as requested.`)
+  }
+
+  /** Starts or ends a node for the console. Does nothing if the node runs already, or has ended already. */
+  control(id: string, action: NodeAction): Promise<void> {
+    return this.#next(async () => {
+      const node = this.#layout.find((each) => each.id === id)
+      if (node === undefined) throw new UsageError(`there is no node ${id} in this local cluster`)
+      if (action === 'start') return this.restart(id)
+      if (this.#supervisor.pid(id) === undefined) await this.#seeOthers(LAST_LOOK_MS)
+      if (this.#dead.has(id)) return
+      if (this.#dead.size === this.#layout.length - 1)
+        throw new UsageError(`${id} is the last node that can serve the console: start another one first`)
+      const signal = action === 'crash' ? 'SIGKILL' : 'SIGTERM'
+      if (this.#byHand.delete(id)) await endProcess(this.#pids.get(id)!, GRACE_MS, signal)
+      else await this.#supervisor.end(id, signal)
+      const how = `was ${action === 'crash' ? 'killed' : 'stopped'} from the console`
+      this.#died({ node, how, exitCode: null, reason: undefined })
+    })
   }
 
   /** Starts one more node, which joins the cluster. @param login see `Managed` */

@@ -37,16 +37,21 @@ interface SupervisorOptions {
 export class Supervisor {
   readonly #options: SupervisorOptions
   readonly #children = new Map<string, { child: ChildProcess; ended: Promise<void> }>()
-  /** Nodes that are being stopped for good. Their end is no news. */
+  /** Nodes that are being stopped on request. Their end is no news. */
   readonly #leaving = new Set<string>()
   #stopping = false
+  #shared: Readonly<Record<string, string>> = {}
 
   constructor(options: SupervisorOptions) {
     this.#options = Object.freeze({ ...options })
   }
 
-  /** Starts all nodes. A node that cannot be started is reported as dead. */
-  start(): void {
+  /**
+   * Starts all nodes. A node that cannot be started is reported as dead.
+   * @param shared more variables for these nodes and all later ones
+   */
+  start(shared: Readonly<Record<string, string>> = {}): void {
+    this.#shared = shared
     for (const node of this.#options.nodes) this.#spawn(node)
   }
 
@@ -72,11 +77,11 @@ export class Supervisor {
   }
 
   /** Does the same with one node. Its end is not reported as a death. */
-  async end(id: string): Promise<void> {
+  async end(id: string, signal: NodeJS.Signals = 'SIGTERM'): Promise<void> {
     const running = this.#children.get(id)
     if (running === undefined) return
     this.#leaving.add(id)
-    running.child.kill('SIGTERM')
+    running.child.kill(signal)
     const timer = setTimeout(() => running.child.kill('SIGKILL'), this.#options.graceMs)
     await running.ended
     clearTimeout(timer)
@@ -98,7 +103,7 @@ export class Supervisor {
     const child = spawn(binary, [...first, ...node.args, '--with-parent'], {
       detached: true,
       stdio: ['ignore', log, log, 'ipc'],
-      env: { ...env, ...own },
+      env: { ...env, ...this.#shared, ...own },
     })
     closeSync(log)
     const ended = new Promise<void>((resolve) => {
@@ -125,9 +130,13 @@ export class Supervisor {
 const POLL_MS = 20
 
 /** Ends a process that is no child of this one. Kills it after the grace period. */
-export async function endProcess(pid: number, graceMs: number): Promise<void> {
+export async function endProcess(
+  pid: number,
+  graceMs: number,
+  first: NodeJS.Signals = 'SIGTERM',
+): Promise<void> {
   const until = performance.now() + graceMs
-  for (let signal: NodeJS.Signals | 0 = 'SIGTERM'; lives(pid); signal = 0) {
+  for (let signal: NodeJS.Signals | 0 = first; lives(pid); signal = 0) {
     try {
       process.kill(pid, performance.now() > until ? 'SIGKILL' : signal)
     } catch {

@@ -9,6 +9,7 @@ import { environmentName } from '../../config/variables.ts'
 import { parseJson } from '../../json.ts'
 import type { RunningNode } from '../../server/node.ts'
 import { TextError } from '../../text.ts'
+import { controlIn } from '../cluster/manager.ts'
 import type { CliContext, Invocation } from '../context.ts'
 import { escapeText } from '../escape.ts'
 import { Joining } from '../joining.ts'
@@ -79,6 +80,7 @@ async function serve(
     const started = context.startNode(config, {
       ...{ logger, version: context.version, traces: true },
       join: joining?.cluster,
+      controlNode: withParent ? controlIn(env) : undefined,
     })
     started.catch(() => {}) // reported below, unless the process ends first
     // Checking large files may take minutes. The node can be dropped until then, because it has promised nothing yet.

@@ -1,4 +1,5 @@
 import type { ComponentType } from 'preact'
+import { RaftPage } from './raft/page.tsx'
 import type { PageProps } from './route.ts'
 
 export interface Page {
@@ -12,4 +13,4 @@ export interface Page {
 }
 
 /** The pages in the order of the navigation. The console opens with the first. */
-export const PAGES: readonly Page[] = []
+export const PAGES: readonly Page[] = [{ name: 'raft', title: 'Raft', key: 'r', View: RaftPage }]

@@ -1,0 +1,121 @@
+import type { NodeId } from '../../raft/types.ts'
+import type { UnaryHandler } from '../../rpc/unary-call.ts'
+import type { UnaryMethod } from '../../wire/services.ts'
+import { identityOf, type Report } from './recorder.ts'
+import type { Election, ElectionEvent, RaftPicture, ShownNode } from './types.ts'
+
+/** All who ask within this time get the same picture, in milliseconds. So more tabs cost the other nodes nothing more. */
+export const SHARED_MS = 400
+
+const SHOWN_ELECTIONS = 8
+
+/** Asks a node for its report, on the port for nodes. The answer is JSON, because it is only passed on to a browser. */
+export const REPORT: UnaryMethod<void, Report> = Object.freeze({
+  path: '/balsa.console.v1.Raft/Report',
+  requestSerialize: () => new Uint8Array(0),
+  responseDeserialize: (bytes: Buffer) => JSON.parse(bytes.toString()) as Report,
+})
+
+/** Answers `REPORT`. */
+export function reportHandler(report: () => Report): UnaryHandler {
+  return (call) => call.answer(Buffer.from(JSON.stringify(report())))
+}
+
+export interface Member extends Pick<ShownNode, 'id' | 'voter' | 'clientAddress'> {
+  readonly connected: boolean
+}
+
+export interface GathererParts {
+  readonly self: NodeId
+  /** Lists all nodes, this one included. */
+  readonly members: () => readonly Member[]
+  /** Gets the report of a node. Rejects if it does not come soon. */
+  readonly ask: (id: NodeId) => Promise<Report>
+  /** Returns milliseconds since 1970. */
+  readonly now: () => number
+}
+
+/** Puts the reports of all nodes together into one picture, on the clock of this node. It works only when asked. */
+export class RaftGatherer {
+  readonly #parts: GathererParts
+  /** The last report of each member, and by how much its clock is ahead. */
+  readonly #heard = new Map<NodeId, { readonly report: Report; readonly aheadMs: number }>()
+  #last: { readonly picture: Promise<RaftPicture>; until: number } | undefined
+
+  constructor(parts: GathererParts) {
+    this.#parts = parts
+  }
+
+  picture(): Promise<RaftPicture> {
+    const now = this.#parts.now()
+    if (this.#last === undefined || now >= this.#last.until) {
+      const picture = this.#gather().finally(() => (this.#last!.until = now + SHARED_MS))
+      this.#last = { picture, until: Infinity }
+    }
+    return this.#last.picture
+  }
+
+  async #gather(): Promise<RaftPicture> {
+    const members = this.#parts
+      .members()
+      .toSorted((a, b) => a.id.localeCompare(b.id, 'en', { numeric: true }))
+    for (const id of this.#heard.keys())
+      if (!members.some((member) => member.id === id)) this.#heard.delete(id)
+    const nodes = await Promise.all(
+      members.map(async ({ connected, ...member }): Promise<ShownNode> => {
+        const contact = connected ? await this.#hear(member.id) : 'down'
+        return { ...member, contact, state: this.#heard.get(member.id)?.report.state }
+      }),
+    )
+    return { self: this.#parts.self, now: this.#parts.now(), nodes, elections: this.#elections() }
+  }
+
+  async #hear(id: NodeId): Promise<'up' | 'silent'> {
+    const { ask, now } = this.#parts
+    try {
+      const asked = now()
+      const report = await ask(id)
+      // The report was made between question and answer. The estimate moves only if it contradicts that, so the times on
+      // the page do not jitter with the network.
+      const before = this.#heard.get(id)?.aheadMs ?? 0
+      const aheadMs = Math.min(Math.max(before, report.now - now()), report.now - asked)
+      this.#heard.set(id, { report: earlier(report, aheadMs), aheadMs })
+      return 'up'
+    } catch {
+      return 'silent'
+    }
+  }
+
+  #elections(): Election[] {
+    const merged = new Map<string, ElectionEvent>()
+    for (const [id, { report }] of this.#heard) {
+      for (const event of report.events) {
+        const key = identityOf(event)
+        // The sender knows best when a message was sent.
+        if (event.node === id || !merged.has(key)) merged.set(key, event)
+      }
+    }
+    const all = [...merged.values()].sort((a, b) => a.at - b.at)
+    const terms = [...new Set(all.map(({ term }) => term))].sort((a, b) => b - a)
+    return terms.slice(0, SHOWN_ELECTIONS).map((term) => {
+      const events = all.filter((event) => event.term === term)
+      const winner =
+        events.find(({ type }) => type === 'leader')?.node ??
+        events.find(({ type }) => type === 'follower')?.other
+      return { term, winner, events }
+    })
+  }
+}
+
+/** Moves all times of a report back. */
+function earlier({ now, state, events }: Report, ms: number): Report {
+  const entries = state.entries.map((entry) => ({
+    ...entry,
+    times: Object.fromEntries(Object.entries(entry.times).map(([stage, at]) => [stage, at - ms])),
+  }))
+  return {
+    now: now - ms,
+    state: { ...state, entries },
+    events: events.map((event) => ({ ...event, at: event.at - ms })),
+  }
+}

@@ -1,0 +1,73 @@
+import { InvalidArgumentError, PermissionDeniedError } from '../../errors.ts'
+import { ADMINISTRATION } from '../../kv/rights.ts'
+import { toError } from '../../wire/error-detail.ts'
+import type { ConsoleCaller, ConsoleParts, Methods } from '../method.ts'
+import { type Member, RaftGatherer, REPORT } from './gatherer.ts'
+import { NODE_ACTIONS } from './types.ts'
+
+/** The picture does without a report that takes longer, in milliseconds. */
+const REPORT_MS = 750
+
+/** A node that is to end itself lives this much longer, so that the browser can move to another one, in milliseconds. */
+const FAREWELL_MS = 500
+
+/** Returns the methods of the page "Raft". */
+export function raftMethods(parts: ConsoleParts): Methods<'raft' | 'controlNode'> {
+  const { config, core, controlNode, forwarder, replica, clock } = parts
+  const gatherer = new RaftGatherer({
+    self: config.id,
+    members: () => membersOf(parts),
+    ask: async (id) => (id === config.id ? core.report() : forwarder.ask(REPORT, undefined, id, REPORT_MS)),
+    now: core.now,
+  })
+  const refusalOf = ({ isLoopback, user }: ConsoleCaller): Error | undefined => {
+    // The nodes of a local cluster listen only on loopback, but a proxy may lead there.
+    if (controlNode === undefined || !isLoopback)
+      return new PermissionDeniedError(
+        'only nodes of `balsa cluster start` can be stopped and started, and only at an address on loopback',
+      )
+    const refusal = replica.rights.refusalOf(user, ADMINISTRATION)
+    return refusal && toError(refusal, { write: false })
+  }
+  return {
+    raft: async (_request, caller) => ({
+      ...(await gatherer.picture()),
+      mayControl: refusalOf(caller) === undefined,
+    }),
+
+    async controlNode(request, caller) {
+      const refusal = refusalOf(caller)
+      if (refusal !== undefined) throw refusal
+      const members = membersOf(parts)
+      const id = members.find((member) => member.id === request.id)?.id
+      const action = NODE_ACTIONS.find((each) => each === request.action)
+      if (id === undefined || action === undefined)
+        throw new InvalidArgumentError(
+          `give the "id" of a member, and an "action": ${NODE_ACTIONS.join(', ')}`,
+        )
+      if (id !== config.id || action === 'start') {
+        await controlNode!(id, action).catch((error: Error) => {
+          throw new InvalidArgumentError(error.message)
+        })
+        return {}
+      }
+      const other = members.find((member) => member.id !== id && member.connected)
+      if (other === undefined)
+        throw new InvalidArgumentError(
+          `${id} is the last node that can serve the console: start another one first`,
+        )
+      // Nobody is left to be told of a failure. The page shows that the node still runs.
+      clock.after(FAREWELL_MS, () => void controlNode!(id, action).catch(() => {}))
+      return { moveTo: other.clientAddress }
+    },
+  }
+}
+
+function membersOf({ config, description, replica }: ConsoleParts): Member[] {
+  const { peers, configurations } = replica.view()
+  const { voters, outgoing } = configurations.at(-1)!.configuration
+  const self = { id: config.id, clientAddress: description.clientAddress, connected: true }
+  return [self, ...peers].map(({ id, clientAddress, connected }) => {
+    return { id, clientAddress, connected, voter: voters.includes(id) || outgoing.includes(id) }
+  })
+}

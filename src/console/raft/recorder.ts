@@ -1,0 +1,212 @@
+import type { Input, Output, RoleStatus } from '../../raft/boundary.ts'
+import type { Message } from '../../raft/messages.ts'
+import { type NodeView, RaftNode } from '../../raft/node.ts'
+import type { InitialState, RaftOptions } from '../../raft/state.ts'
+import { EntryKind, type LogEntry, type LogIndex } from '../../raft/types.ts'
+import { decodeCommand } from '../../wire/command.ts'
+import type { Operation } from '../../wire/types.ts'
+import { type ElectionEvent, type ServerState, SHOWN_ENTRIES, STAGES, type StageTimes } from './types.ts'
+
+/** The most events that a node remembers. An election among three nodes has about ten on each. */
+export const KEPT_EVENTS = 128
+
+/** Entries are timed for this long after a report, in milliseconds. */
+export const WATCHED_MS = 3000
+
+/** A larger command is not decoded just for its name, in bytes. */
+const LARGEST_DECODED = 16 * 1024
+
+/** A node's account of itself. All times are of its own clock. */
+export interface Report {
+  readonly now: number
+  readonly state: ServerState
+  readonly events: readonly ElectionEvent[]
+}
+
+/**
+ * The core, with a record of what went in and came out. It decides nothing differently.
+ *
+ * Elections are rare and over before anybody could look, so they are always recorded. Entries are many, so they are timed only
+ * while reports are asked for. Otherwise a put costs a few comparisons here, and no reading of the clock.
+ */
+export class RecordingNode extends RaftNode {
+  /** The clock of the record, in milliseconds since 1970. */
+  readonly now: () => number
+  readonly #id: string
+  /** The oldest first. Repetitions are left out, or a node that campaigns alone would push out all the rest. */
+  readonly #events = new Map<string, ElectionEvent>()
+  /** The terms of this node's last requests. A refusal does not say which term it is about. */
+  readonly #asked = { preVoteReply: 0, voteReply: 0 }
+  readonly #times = new Map<LogIndex, StageTimes>()
+  #status: RoleStatus
+  #newestTerm = 0
+  #watch: { until: number; reached: ServerState['reached'] } | undefined
+
+  constructor(options: RaftOptions, initial: InitialState, now: () => number) {
+    super(options, initial)
+    this.#id = options.id
+    this.now = now
+    this.#status = this.view()
+  }
+
+  override step(input: Input): Output {
+    const output = super.step(input)
+    const received = input.type === 'message' ? input.message : undefined
+    if (received !== undefined) this.#recordMessage(received, undefined)
+    else if (input.type === 'linkLost' && input.peer === this.#status.leader)
+      this.#record({ type: 'leaderLost', term: this.#status.term + 1, node: this.#id, other: input.peer })
+    if (output.status !== undefined) this.#recordStatus(output.status)
+    for (const message of output.messages) this.#recordMessage(message, received)
+    for (const message of output.messagesAfterWrite) this.#recordMessage(message, received)
+    this.#timeEntries(output)
+    return output
+  }
+
+  /** Returns the state and the events, and has entries timed for a while. */
+  report(): Report {
+    const now = this.now()
+    const view = this.view()
+    const reached = reachedIn(view)
+    this.#watch = { until: now + WATCHED_MS, reached }
+    const entries = this.newestEntries(SHOWN_ENTRIES).map(({ index, term, entry }) => ({
+      index,
+      term,
+      kind: entry === undefined ? '' : kindOf(entry),
+      times: { ...this.#times.get(index) },
+    }))
+    const followers = view.followers.map(({ id, matchIndex, nextIndex }) => ({ id, matchIndex, nextIndex }))
+    const state = { ...view.hardState, role: view.role, leader: view.leader, reached, entries, followers }
+    return { now, state, events: [...this.#events.values()] }
+  }
+
+  /** Both ends record a vote, so it is still known when one of them has died. */
+  #recordMessage(message: Message, cause: Message | undefined): void {
+    switch (message.type) {
+      case 'preVote':
+      case 'vote': {
+        const { type, term, from: node, to: other } = message
+        if (node === this.#id) this.#asked[`${type}Reply`] = term
+        // Only the sender of a pre-vote learns if it was needless, and can forget it then.
+        else if (type === 'preVote') return
+        return this.#record({ type, term, node, other })
+      }
+      case 'preVoteReply':
+      case 'voteReply': {
+        const { type, granted, from: node, to: other } = message
+        const term = granted ? message.term : (cause?.term ?? this.#asked[type])
+        return this.#record({ type, term, node, other, granted })
+      }
+      case 'timeoutNow':
+        return this.#record({
+          type: 'timeoutNow',
+          term: message.term + 1,
+          node: message.from,
+          other: message.to,
+        })
+      case 'heartbeat':
+        if (
+          message.term < this.#newestTerm &&
+          message.term === this.#status.term &&
+          !this.#status.transferring
+        )
+          this.#forgetAfter(message.term)
+        return
+      default:
+        return
+    }
+  }
+
+  #recordStatus(status: RoleStatus): void {
+    const { role, term, leader } = status
+    const before = this.#status
+    this.#status = status
+    if (role === before.role && term === before.term && leader === before.leader) return
+    const node = this.#id
+    if (role !== 'follower')
+      this.#record({ type: role, term: role === 'preCandidate' ? term + 1 : term, node })
+    else if (leader !== undefined) this.#record({ type: role, term, node, other: leader })
+  }
+
+  /** The leader of `term` is there after all. Doubts about it are no part of the next election, whenever that comes. */
+  #forgetAfter(term: number): void {
+    for (const [key, event] of this.#events) if (event.term > term) this.#events.delete(key)
+    this.#newestTerm = term
+  }
+
+  #record(event: Omit<ElectionEvent, 'at'>): void {
+    const key = identityOf(event)
+    const known = this.#events.get(key)
+    // Only a yes after a no is news.
+    if (known !== undefined && (known.granted || !event.granted)) return
+    this.#newestTerm = Math.max(this.#newestTerm, event.term)
+    this.#events.set(key, { ...event, at: this.now() })
+    if (this.#events.size > KEPT_EVENTS) this.#events.delete(this.#events.keys().next().value!)
+  }
+
+  #timeEntries({ write }: Output): void {
+    const watch = this.#watch
+    if (watch === undefined) return
+    const now = this.now()
+    if (now > watch.until) {
+      this.#watch = undefined
+      return this.#times.clear()
+    }
+    const reached = reachedIn(this.view())
+    const hidden = reached.appended - SHOWN_ENTRIES
+    // New entries replace those that had their indexes.
+    const kept = (write?.entries[0]?.index ?? Infinity) - 1
+    if (write !== undefined)
+      for (const index of this.#times.keys()) if (index <= hidden || index > kept) this.#times.delete(index)
+    for (const stage of STAGES) {
+      const done = Math.max(hidden, Math.min(watch.reached[stage], kept))
+      for (let index = done + 1; index <= reached[stage]; index++) {
+        const times = this.#times.get(index) ?? {}
+        times[stage] = now
+        this.#times.set(index, times)
+      }
+    }
+    watch.reached = reached
+  }
+}
+
+/** Returns the same text for an event and its repetitions, whichever node has recorded them. */
+export function identityOf({ term, type, node, other }: Omit<ElectionEvent, 'at'>): string {
+  return JSON.stringify([term, type, node, other])
+}
+
+function reachedIn({
+  lastIndex,
+  persistedIndex,
+  commitIndex,
+  lastApplied,
+}: NodeView): ServerState['reached'] {
+  return { appended: lastIndex, stored: persistedIndex, committed: commitIndex, applied: lastApplied }
+}
+
+const KINDS: Readonly<Record<EntryKind, string>> = Object.freeze({
+  [EntryKind.NoOp]: 'no-op',
+  [EntryKind.Command]: 'write',
+  [EntryKind.Configuration]: 'config',
+  [EntryKind.Session]: 'session',
+  [EntryKind.Time]: 'time',
+  [EntryKind.FeatureLevel]: 'level',
+  [EntryKind.Expiry]: 'expiry',
+  [EntryKind.Recovery]: 'recovery',
+})
+
+const SHORT_NAMES: Readonly<Partial<Record<Operation['type'], string>>> = Object.freeze({
+  putMany: 'put',
+  transaction: 'txn',
+  grantLease: 'lease',
+  revokeLease: 'revoke',
+})
+
+function kindOf({ kind, data }: LogEntry): string {
+  if (kind !== EntryKind.Command || data.length > LARGEST_DECODED) return KINDS[kind]
+  try {
+    const { type } = decodeCommand(data).operation
+    return SHORT_NAMES[type] ?? type
+  } catch {
+    return KINDS[kind] // A command that cannot be read is for the state machine to report.
+  }
+}

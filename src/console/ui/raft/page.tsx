@@ -1,0 +1,143 @@
+import './raft.css'
+import type { JSX } from 'preact'
+import { useState } from 'preact/hooks'
+import type { NodeAction, RaftAnswer, ShownNode } from '../../raft/types.ts'
+import { call, useCall } from '../calls.ts'
+import { Problem } from '../components.tsx'
+import { Elections } from './elections.tsx'
+import { Logs } from './logs.tsx'
+import { liveScene, Ring } from './ring.tsx'
+import { outcomeOf, roleOf, summaryOf } from './words.ts'
+
+/** The intervals of polling, in milliseconds. Only one window has the focus, so many windows cost little more than one. */
+const [FOCUSED_MS, UNFOCUSED_MS] = [500, 1500]
+
+/** The page "Raft, live". */
+export function RaftPage(): JSX.Element {
+  const { answer, error } = useCall('raft', {}, document.hasFocus() ? FOCUSED_MS : UNFOCUSED_MS)
+  const [frozen, freeze] = useState<RaftAnswer>()
+  const picture = frozen ?? answer
+  return (
+    <div class="raft">
+      <div class="raft-head">
+        <div>
+          <h1>Raft, live</h1>
+          <span class="muted" role="status">
+            {frozen && 'Paused. '}
+            {picture ? summaryOf(picture) : 'Asking the nodes…'}
+          </span>
+        </div>
+        <button type="button" onClick={() => freeze(frozen ? undefined : answer)}>
+          {frozen ? 'Resume' : 'Pause'} the picture
+        </button>
+      </div>
+      {error?.code !== 'DISCONNECTED' && <Problem error={error} />}
+      {picture && (
+        <>
+          <Servers picture={picture} onAction={() => freeze(undefined)} />
+          <Logs nodes={picture.nodes} />
+          <Elections elections={picture.elections} now={picture.now} />
+        </>
+      )}
+    </div>
+  )
+}
+
+const VARIABLES = ['currentTerm', 'votedFor', 'commitIndex', 'matchIndex'] as const
+
+function Servers({ picture, onAction }: { picture: RaftAnswer; onAction: () => void }): JSX.Element {
+  const { nodes, self, mayControl, elections } = picture
+  const [error, setError] = useState<Error>()
+  const act = async (id: string, action: NodeAction): Promise<void> => {
+    onAction()
+    setError(undefined)
+    try {
+      const { moveTo } = await call('controlNode', { id, action })
+      if (moveTo !== undefined) location.host = moveTo
+    } catch (failure) {
+      setError(failure as Error)
+    }
+  }
+  const followers = nodes.flatMap(({ contact, state }) => (contact === 'up' && state ? state.followers : []))
+  return (
+    <section class="card raft-split" aria-labelledby="raft-servers">
+      <Ring scene={liveScene(nodes)} label={nodes.map((node) => `${node.id}: ${roleOf(node)}`).join(', ')} />
+      <div>
+        <h2 id="raft-servers">Servers</h2>
+        <Problem error={error} />
+        <div class="raft-scroll" tabIndex={0} role="group" aria-label="State of each server">
+          <table class="raft-servers">
+            <thead>
+              <tr>
+                <th scope="col">Server</th>
+                {mayControl && <th scope="col">Try it</th>}
+                {VARIABLES.map((name) => (
+                  <th key={name} scope="col">
+                    {name}
+                  </th>
+                ))}
+              </tr>
+            </thead>
+            <tbody>
+              {nodes.map((node) => {
+                const { id, state, contact } = node
+                const role = roleOf(node)
+                return (
+                  <tr key={id} data-contact={contact}>
+                    <th scope="row">
+                      {id}{' '}
+                      <span class={`badge ${contact !== 'up' ? 'bad' : role === 'leader' ? 'accent' : ''}`}>
+                        {role}
+                      </span>
+                    </th>
+                    {mayControl && (
+                      <td>
+                        <Controls {...{ node, act }} />
+                      </td>
+                    )}
+                    <td>{state?.currentTerm ?? '–'}</td>
+                    <td>{state?.votedFor ?? '–'}</td>
+                    <td>{state?.reached.committed ?? '–'}</td>
+                    <td>{followers.find((follower) => follower.id === id)?.matchIndex ?? '–'}</td>
+                  </tr>
+                )
+              })}
+            </tbody>
+          </table>
+        </div>
+        {elections[0] && <p>{outcomeOf(elections[0])}</p>}
+        <p class="raft-note">
+          {mayControl
+            ? `Crash kills the process, and a leader's followers have to notice. Stop lets a leader hand over first. If you end ${self}, this page moves to another node.`
+            : 'In a cluster from npm start, an administrator can stop and start nodes here.'}
+          {nodes.some(({ contact }) => contact === 'silent') &&
+            ' A node without a report hangs, or runs an older release.'}
+        </p>
+      </div>
+    </section>
+  )
+}
+
+function Controls({
+  node: { id, contact },
+  act,
+}: {
+  node: ShownNode
+  act: (id: string, action: NodeAction) => Promise<void>
+}): JSX.Element {
+  const labels = contact === 'down' ? ['Start'] : ['Crash', 'Stop']
+  // Without keys, the first button stays the same element, and keeps the focus.
+  return (
+    <div class="raft-controls">
+      {labels.map((label) => (
+        <button
+          type="button"
+          aria-label={`${label} ${id}`}
+          onClick={() => void act(id, label.toLowerCase() as NodeAction)}
+        >
+          {label}
+        </button>
+      ))}
+    </div>
+  )
+}

@@ -1,0 +1,96 @@
+import type { Election, ElectionEvent, RaftPicture, Role, ShownNode } from '../../raft/types.ts'
+
+export const ROLE_NAMES: Readonly<Record<Role, string>> = Object.freeze({
+  follower: 'follower',
+  preCandidate: 'pre-candidate',
+  candidate: 'candidate',
+  leader: 'leader',
+})
+
+/** The role of a node, or the reason why it is not known. */
+export function roleOf({ contact, state, voter }: ShownNode): string {
+  if (contact === 'down') return 'down'
+  if (contact === 'silent' || state === undefined) return 'no report'
+  return !voter && state.role === 'follower' ? 'learner' : ROLE_NAMES[state.role]
+}
+
+/** The state of the whole cluster, in a sentence or two. */
+export function summaryOf({ nodes, self }: RaftPicture): string {
+  const voters = nodes.filter(({ voter }) => voter)
+  const there = voters.filter(({ contact }) => contact !== 'down').length
+  const majority = Math.floor(voters.length / 2) + 1
+  const count = `${self} reaches ${there} of ${voters.length} voters; a majority is ${majority}.`
+  if (there < majority) return `No majority: nobody can be elected and nothing committed. ${count}`
+  const own = nodes.find(({ id }) => id === self)?.state
+  return own?.leader === undefined
+    ? `No leader is known. ${count}`
+    : `${own.leader} leads term ${own.currentTerm}. ${count}`
+}
+
+/** The name of the message in an event. Undefined if the event is no message. */
+export function messageOf({ type, granted }: ElectionEvent): string | undefined {
+  if (type === 'preVote') return 'PreVote'
+  if (type === 'vote') return 'RequestVote'
+  if (type === 'timeoutNow') return 'TimeoutNow'
+  if (type === 'preVoteReply') return granted ? 'yes' : 'no'
+  if (type === 'voteReply') return granted ? 'voteGranted' : 'refused'
+  return undefined
+}
+
+/** True for a request to which no reply is known. */
+export function isUnanswered({ type, node, other }: ElectionEvent, { events }: Election): boolean {
+  if (type !== 'preVote' && type !== 'vote') return false
+  return !events.some(
+    (reply) => reply.type === `${type}Reply` && reply.node === other && reply.other === node,
+  )
+}
+
+/** Tells one step of an election. */
+export function sentenceOf(event: ElectionEvent, election: Election): string {
+  const { type, node, other, term, granted } = event
+  const end = isUnanswered(event, election) ? ': no answer' : ''
+  switch (type) {
+    case 'leaderLost':
+      return `${node} loses its connection to the leader, ${other}`
+    case 'timeoutNow':
+      return `${node} hands its leadership over to ${other}`
+    case 'preCandidate':
+      return `${node} stops waiting for a leader`
+    case 'preVote':
+      return `${node} asks ${other} if it would get its vote${end}`
+    case 'preVoteReply':
+      return `${node} would ${granted ? '' : 'not '}vote for ${other}`
+    case 'candidate':
+      return `${node} starts term ${term} and votes for itself`
+    case 'vote':
+      return `${node} requests the vote of ${other}${end}`
+    case 'voteReply':
+      return granted ? `${node} votes for ${other}` : `${node} refuses ${other} its vote`
+    case 'leader':
+      return `${node} has a majority and becomes leader`
+    case 'follower':
+      return `${node} hears from ${other} and follows it`
+  }
+}
+
+/** Tells who won an election, how fast, and with whose votes. */
+export function outcomeOf({ term, winner, events }: Election): string {
+  if (winner === undefined) {
+    const begun = events.some(({ type }) => type === 'candidate' || type === 'vote')
+    return begun ? `Nobody has won term ${term}.` : `Term ${term} has not begun: nobody has won a pre-vote.`
+  }
+  const votes = events.filter(
+    ({ type, granted, other }) => type === 'voteReply' && granted && other === winner,
+  )
+  const voters = new Intl.ListFormat('en').format(['itself', ...votes.map(({ node }) => node)])
+  const won = events.find(({ type }) => type === 'leader')
+  const time = won === undefined ? '' : ` in ${duration(won.at - events[0]!.at)}`
+  return `${winner} won term ${term}${time}${votes.length > 0 ? `, with votes from ${voters}` : ''}.`
+}
+
+/** Formats a time span in the unit that suits it. */
+export function duration(ms: number, digits = 1): string {
+  if (ms < 1000) return `${ms.toFixed(digits)} ms`
+  if (ms < 120_000) return `${(ms / 1000).toFixed(digits)} s`
+  return ms < 7_200_000 ? `${Math.round(ms / 60_000)} min` : `${Math.round(ms / 3_600_000)} h`
+}

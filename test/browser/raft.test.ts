@@ -1,0 +1,93 @@
+import assert from 'node:assert/strict'
+import { after, before, describe, it } from 'node:test'
+import type { Browser } from 'playwright-core'
+import { balsa } from '../cli/support/balsa.ts'
+import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
+import { callConsole } from '../support/console.ts'
+import { npmStart, type StartedCluster } from '../support/npm-start.ts'
+import { until } from '../support/until.ts'
+
+describe('the page Raft', { skip: NO_BROWSER }, () => {
+  let browser: Browser
+  let cluster: StartedCluster
+  before(async () => {
+    cluster = await npmStart()
+    browser = await launchBrowser()
+  })
+  after(async () => {
+    await cluster[Symbol.asyncDispose]()
+    await browser.close()
+  })
+
+  const at = (id: string): string => cluster.addresses.get(id)!
+  const run = async (...args: string[]): Promise<void> => {
+    const { exitCode, errors } = await balsa(...args, '--endpoints', [...cluster.addresses.values()].join())
+    assert.equal(exitCode, 0, errors)
+  }
+  /** Waits until all nodes reach each other and name the same leader. */
+  const settled = (): Promise<string> =>
+    until('a leader of all nodes', async () => {
+      const asked = [...cluster.addresses.values()].map((address) => callConsole(address, 'raft', {}))
+      const nodes = (await Promise.all(asked).catch(() => [])).flatMap((picture) => picture.nodes)
+      const leader = nodes[0]?.state?.leader
+      return nodes.every(({ contact, state }) => contact === 'up' && state?.leader === leader) && leader
+    })
+
+  it('shows the votes after the leader has crashed, and its log as it catches up', async () => {
+    const leader = await settled()
+    const [a, b] = [...cluster.addresses.keys()].filter((id) => id !== leader) as [string, string]
+    await using tab = await openConsole(browser, at(a), 'raft')
+    const { page } = tab
+    await page.getByRole('button', { name: `Crash ${leader}` }).click()
+    await page
+      .getByRole('rowheader', { name: `${leader} down` })
+      .first()
+      .waitFor()
+    await page
+      .getByRole('cell', { name: new RegExp(`^(${a} votes for ${b}|${b} votes for ${a})$`) })
+      .waitFor()
+    await page.getByRole('button', { name: 'Pause the picture' }).click()
+    await page.getByRole('slider').press('Home')
+    await page.locator('tr[aria-current]:first-child').waitFor()
+    await assertAccessible(page)
+
+    await page.getByRole('button', { name: `Start ${leader}` }).click()
+    await settled()
+    await run('put', 'secret', 'secret')
+    await page
+      .getByRole('img', { name: /^put of term \d+, committed/ })
+      .nth(2)
+      .waitFor()
+    assert.doesNotMatch(JSON.stringify(await callConsole(at(a), 'raft', {})), /secret/)
+  })
+
+  it('moves to another node when its own is stopped', async () => {
+    await settled()
+    await using tab = await openConsole(browser, at('n1'), 'raft', { expectedErrors: /net::ERR_/ })
+    await tab.page.getByRole('button', { name: 'Stop n1' }).click()
+    await tab.page.getByRole('button', { name: 'Start n1' }).waitFor()
+    assert.notEqual(new URL(tab.page.url()).host, at('n1'))
+  })
+
+  it('lets only an administrator stop a node, and never the last one', async () => {
+    await run('user', 'add', 'root', 'a long password')
+    await run('user', 'add', 'ann', 'a long password')
+    await run('auth', 'enable')
+    await until('access control', async () => (await callConsole(at('n2'), 'session', {})).access !== 'open')
+    const tokenOf = async (user: string) =>
+      (await callConsole(at('n2'), 'login', { user, password: 'a long password' })).token
+    const [root, ann] = [await tokenOf('root'), await tokenOf('ann')]
+    const crash = (id: string, token?: string) =>
+      callConsole(at('n2'), 'controlNode', { id, action: 'crash' }, token)
+    await assert.rejects(crash('n3'), { code: 'UNAUTHENTICATED' })
+    await assert.rejects(crash('n3', ann), { code: 'PERMISSION_DENIED' })
+    assert.equal((await callConsole(at('n2'), 'raft', {}, ann)).mayControl, false)
+    await assert.rejects(crash('n9', root), { code: 'INVALID_ARGUMENT' })
+    await crash('n3', root)
+    await until('n2 to be alone', async () => {
+      const { nodes } = await callConsole(at('n2'), 'raft', {}, root)
+      return nodes.every(({ id, contact }) => id === 'n2' || contact === 'down')
+    })
+    await assert.rejects(crash('n2', root), /last node/)
+  })
+})

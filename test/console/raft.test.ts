@@ -1,0 +1,194 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { RaftGatherer, SHARED_MS } from '../../src/console/raft/gatherer.ts'
+import { KEPT_EVENTS, RecordingNode, WATCHED_MS } from '../../src/console/raft/recorder.ts'
+import { type RaftPicture, SHOWN_ENTRIES } from '../../src/console/raft/types.ts'
+import type { Input } from '../../src/raft/boundary.ts'
+import { RaftNode } from '../../src/raft/node.ts'
+import { EntryKind } from '../../src/raft/types.ts'
+import { encodeCommand } from '../../src/wire/command.ts'
+import { raftOptions } from '../raft/support/cluster.ts'
+import { Lone } from '../raft/support/lone.ts'
+import { vote } from '../raft/support/messages.ts'
+
+const IDS = ['n1', 'n2', 'n3']
+const empty = () => new Lone().server.disk.load()
+
+/** Three recording cores, of which n1 leads, and a gatherer on n2. Each step takes 1 ms, and is compared with a plain core's. */
+class Cores {
+  now = 0
+  clockReadings = 0
+  reports = 0
+  readonly down = new Set<string>()
+  readonly old = new Set<string>()
+  readonly #plain = new Map(IDS.map((id) => [id, new RaftNode(raftOptions(id, IDS), empty())]))
+  readonly nodes = new Map(
+    IDS.map((id) => [id, new RecordingNode(raftOptions(id, IDS), empty(), () => this.#clockOf(id))]),
+  )
+  readonly gatherer = new RaftGatherer({
+    self: 'n2',
+    now: () => this.now,
+    members: () => IDS.map((id) => ({ id, voter: true, clientAddress: '', connected: !this.down.has(id) })),
+    ask: async (id) => {
+      this.reports++
+      if (this.old.has(id)) throw new Error('There is no such method')
+      return this.nodes.get(id)!.report()
+    },
+  })
+
+  constructor() {
+    this.tick('n1', 20)
+  }
+
+  /** The clock of n3 is an hour behind. */
+  #clockOf(id: string): number {
+    this.clockReadings++
+    return this.now - (id === 'n3' ? 3_600_000 : 0)
+  }
+
+  step(first: string, given: Input): void {
+    const queue: [string, Input][] = [[first, given]]
+    for (const [id, input] of queue) {
+      if (this.down.has(id)) continue
+      this.now++
+      const output = this.nodes.get(id)!.step(input)
+      assert.deepEqual(output, this.#plain.get(id)!.step(input))
+      if (output.write) queue.push([id, { type: 'persisted', writeId: output.write.id }])
+      if (output.apply.length > 0) queue.push([id, { type: 'applied', upTo: output.apply.at(-1)!.index }])
+      for (const message of [...output.messages, ...output.messagesAfterWrite])
+        queue.push([message.to, { type: 'message', message }])
+    }
+  }
+
+  tick(id: string, times: number): void {
+    for (let i = 0; i < times; i++) this.step(id, { type: 'tick' })
+  }
+
+  put(): void {
+    const operation = { type: 'put', key: Buffer.from('secret'), value: Buffer.from('secret') } as const
+    const data = encodeCommand({ session: 0, sequence: 0, firstUnacked: 0, operation })
+    this.step('n1', { type: 'propose', proposals: [{ kind: EntryKind.Command, data }] })
+    this.step('n1', { type: 'tellCommit' })
+  }
+
+  look(): Promise<RaftPicture> {
+    this.now += SHARED_MS
+    return this.gatherer.picture()
+  }
+}
+
+describe('the picture of Raft', () => {
+  it('shows an election that nobody watched, in order although the clocks differ', async () => {
+    const cores = new Cores()
+    cores.down.add('n1')
+    for (const id of ['n2', 'n3']) cores.step(id, { type: 'linkLost', peer: 'n1' })
+    cores.tick('n2', 20)
+    const { elections } = await cores.look()
+    assert.deepEqual(
+      elections.map(({ term, winner }) => `${term} ${winner}`),
+      ['2 n2', '1 n1'],
+    )
+    assert.deepEqual(
+      elections[0]!.events.map(({ node, type, other = '' }) => `${node} ${type} ${other}`.trim()),
+      [
+        ...['n2 leaderLost n1', 'n3 leaderLost n1'],
+        ...['n2 preCandidate', 'n2 preVote n1', 'n2 preVote n3', 'n3 preVoteReply n2'],
+        ...['n2 candidate', 'n2 vote n1', 'n2 vote n3', 'n3 voteReply n2'],
+        ...['n2 leader', 'n3 follower n2'],
+      ],
+    )
+  })
+
+  it('files a refusal under the term that was asked for', async () => {
+    const cores = new Cores()
+    cores.down.add('n3')
+    cores.put()
+    cores.down.add('n1').delete('n3')
+    cores.step('n2', { type: 'linkLost', peer: 'n1' })
+    cores.tick('n3', 20)
+    const events = (await cores.look()).elections.flatMap((election) => election.events)
+    assert.deepEqual(
+      events.filter(({ granted }) => granted === false).map(({ node, term }) => [node, term]),
+      [['n2', 2]],
+    )
+  })
+
+  it('forgets a pre-vote if the leader was there all along', async () => {
+    const cores = new Cores()
+    cores.tick('n3', 20)
+    assert.equal((await cores.look()).elections[0]!.term, 2)
+    cores.tick('n1', 1)
+    assert.equal((await cores.look()).elections[0]!.term, 1)
+  })
+
+  it('times the newest entries, and tells nothing of their content', async () => {
+    const cores = new Cores()
+    await cores.look()
+    for (let i = 0; i < 20; i++) cores.put()
+    const { nodes } = await cores.look()
+    assert.equal(nodes[0]!.state!.entries.length, SHOWN_ENTRIES)
+    const { times: leader, ...entry } = nodes[0]!.state!.entries.at(-1)!
+    assert.deepEqual(entry, { index: 21, term: 1, kind: 'put' })
+    const follower = nodes[1]!.state!.entries.at(-1)!.times
+    const way = [
+      leader.appended,
+      follower.appended,
+      follower.stored,
+      leader.committed,
+      follower.committed,
+      follower.applied,
+    ]
+    assert.ok(
+      way.every((at, i) => i === 0 || at! > way[i - 1]!),
+      way.join(),
+    )
+  })
+
+  it('does not even read the clock for a put while nobody looks', async () => {
+    const cores = new Cores()
+    await cores.look()
+    cores.now += WATCHED_MS
+    cores.put()
+    cores.clockReadings = 0
+    cores.put()
+    assert.equal(cores.clockReadings, 0)
+  })
+
+  it('keeps a bounded number of events, and a repeated one once', () => {
+    const cores = new Cores()
+    const kept = () => cores.nodes.get('n2')!.report().events
+    cores.down.add('n1').add('n3')
+    cores.tick('n2', 300)
+    assert.equal(kept().filter(({ term }) => term === 2).length, 3)
+    const first = kept()
+    cores.tick('n2', 20)
+    assert.deepEqual(kept(), first)
+    for (let term = 2; term < 200; term++)
+      cores.step('n2', { type: 'message', message: vote({ from: 'n3', to: 'n2', term }) })
+    assert.equal(kept().length, KEPT_EVENTS)
+  })
+
+  it('knows the vote of an older node from the others, and keeps the last state of a dead one', async () => {
+    const cores = new Cores()
+    cores.old.add('n3')
+    await cores.look()
+    cores.down.add('n1')
+    const { nodes, elections } = await cores.look()
+    assert.deepEqual(
+      nodes.map(({ contact, state }) => `${contact} ${state?.role}`),
+      ['down leader', 'up follower', 'silent undefined'],
+    )
+    assert.ok(
+      elections[0]!.events.some(
+        ({ type, node, granted }) => type === 'voteReply' && node === 'n3' && granted,
+      ),
+    )
+  })
+
+  it('asks each node once for many tabs', async () => {
+    const cores = new Cores()
+    await Promise.all([cores.gatherer.picture(), cores.gatherer.picture()])
+    await cores.gatherer.picture()
+    assert.equal(cores.reports, IDS.length)
+  })
+})

@@ -1,0 +1,38 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { fileURLToPath } from 'node:url'
+import { clusterFile } from '../cli/support/local-cluster.ts'
+import { temporaryFolder } from './temporary-folder.ts'
+import { until } from './until.ts'
+
+const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
+
+export interface StartedCluster extends AsyncDisposable {
+  /** The address for clients of each node, by its id. */
+  readonly addresses: ReadonlyMap<string, string>
+}
+
+/** Runs three nodes as `npm start` does, on free ports. Resolves when one leads. */
+export async function npmStart(): Promise<StartedCluster> {
+  const dir = temporaryFolder()
+  const child = spawn(process.execPath, [CLI, 'cluster', 'start', '--dir', dir, '--base-port', '0'], {
+    env: { ...process.env, BALSA_WARM_UP: 'off' },
+  })
+  const ended = once(child, 'exit')
+  const stop = async (): Promise<void> => {
+    child.kill('SIGINT')
+    await ended
+  }
+  let said = ''
+  for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => (said += String(chunk)))
+  try {
+    await until('the cluster', () => said.includes('is ready'), { evidence: () => `\n${said}` })
+  } catch (error) {
+    await stop()
+    throw error
+  }
+  return {
+    addresses: new Map(clusterFile(dir).map(({ id, clientAddress }) => [id, clientAddress])),
+    [Symbol.asyncDispose]: stop,
+  }
+}
