@@ -1,9 +1,10 @@
 // The requests and answers of the console. The browser imports this file, too, so it has only types.
 import type { ErrorCode, ErrorReason } from '../errors.ts'
+import type { KeysApi } from './keys/types.ts'
 import type { NodeAction, RaftAnswer } from './raft/types.ts'
 
 /** The methods by name. Each is `POST /console/api/NAME`, with JSON both ways. */
-export interface Api {
+export interface Api extends KeysApi {
   session(request: object): Session
   login(request: { readonly user: string; readonly password: string }): { readonly token: string }
   raft(request: object): RaftAnswer

@@ -1,3 +1,5 @@
+import { browsingMethods } from './keys/browsing.ts'
+import { changingMethods } from './keys/changing.ts'
 import type { ConsoleParts, Methods } from './method.ts'
 import { raftMethods } from './raft/methods.ts'
 import { sessionMethods } from './session.ts'
@@ -6,6 +8,8 @@ import { sessionMethods } from './session.ts'
 export function consoleMethods(parts: ConsoleParts): Methods {
   return {
     ...sessionMethods(parts),
+    ...browsingMethods(parts),
+    ...changingMethods(parts),
     ...raftMethods(parts),
   }
 }

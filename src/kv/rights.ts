@@ -202,6 +202,18 @@ export class Reach {
     return to === undefined || compare(to) < 0
   }
 
+  /** The parts of a range that are within reach, in order. */
+  within(range: KeyRange): KeyRange[] {
+    const isBefore = (key: Uint8Array, end: Uint8Array | undefined): boolean =>
+      end === undefined || Buffer.compare(key, end) < 0
+    return this.#bounds
+      .map(([from, to]) => ({
+        from: isBefore(from, range.from) ? range.from : from,
+        to: to !== undefined && isBefore(to, range.to) ? to : range.to,
+      }))
+      .filter(({ from, to }) => isBefore(from, to))
+  }
+
   /** True if all keys of this range are within reach. */
   covers(range: KeyRange): boolean {
     const from = keyString(range.from)

@@ -6,7 +6,7 @@ import type { Reply } from '../replica/calls.ts'
 import type { Store } from '../replica/store.ts'
 import type { Asking } from '../rpc/message-stream.ts'
 import type { CallStatus } from '../rpc/trailers.ts'
-import type { ErrorDetail } from '../wire/error-detail.ts'
+import { decodeErrorDetail, ERROR_TRAILER, type ErrorDetail } from '../wire/error-detail.ts'
 import type { FoundEntries, ReadAnswer } from '../wire/reads.ts'
 import type { RangeRest } from '../wire/range.ts'
 import type { Codec } from '../wire/codec.ts'
@@ -229,4 +229,11 @@ export abstract class RoutedRequest<Request, Answer> implements Reply {
     this.ways.store.meter.failed(detail)
     this.failed(detail)
   }
+}
+
+/** The detail of a failed call; one without a detail may have been executed. */
+export function detailOf({ details, metadata }: CallStatus): ErrorDetail {
+  const [trailer] = metadata?.get(ERROR_TRAILER) ?? []
+  if (trailer instanceof Buffer) return decodeErrorDetail(trailer)
+  return { code: 'OUTCOME_UNKNOWN', message: details, notExecuted: false, leader: undefined }
 }

@@ -1,4 +1,5 @@
 import type { ComponentType } from 'preact'
+import { KeysPage } from './keys/page.tsx'
 import { RaftPage } from './raft/page.tsx'
 import type { PageProps } from './route.ts'
 
@@ -13,4 +14,7 @@ export interface Page {
 }
 
 /** The pages in the order of the navigation. The console opens with the first. */
-export const PAGES: readonly Page[] = [{ name: 'raft', title: 'Raft', key: 'r', View: RaftPage }]
+export const PAGES: readonly Page[] = [
+  { name: 'keys', title: 'Keys', key: 'k', View: KeysPage },
+  { name: 'raft', title: 'Raft', key: 'r', View: RaftPage },
+]

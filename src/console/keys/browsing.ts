@@ -1,0 +1,176 @@
+import { isUtf8 } from 'node:buffer'
+import { CompactedError } from '../../errors.ts'
+import { NOTHING, rangeOf } from '../../kv/rights.ts'
+import { toError } from '../../wire/error-detail.ts'
+import { keyAfter, type KeyRange, prefixEnd, type RangeQuery, WHOLE_RANGE } from '../../wire/range.ts'
+import { keyString } from '../../wire/transaction.ts'
+import type { KeyEntry } from '../../wire/types.ts'
+import type { ConsoleCaller, ConsoleParts, Methods } from '../method.ts'
+import { bytesIn, keyIn, keyValueOf, leasesIn, revisionIn, stateOf } from './fields.ts'
+import { ConsoleStore, treeOf } from './store.ts'
+import { type Folder, type KeyState, PAGE_ROWS } from './types.ts'
+
+/** A search reads this many keys before other work gets a turn. */
+const KEYS_IN_TURN = 500
+
+/** A search answers after this many turns. The browser asks for the rest, so a search ends when nobody waits for it. */
+const MOST_TURNS = 100
+
+/**
+ * Returns the methods that look at keys. They read what this node has applied: that costs the leader nothing, and still works
+ * without a majority, when an operator needs it most.
+ */
+export function browsingMethods({
+  ways,
+  replica,
+  clock,
+}: ConsoleParts): Methods<'listKeys' | 'searchKeys' | 'readKey' | 'keyHistory' | 'keyChange' | 'leaseTimes'> {
+  const store = new ConsoleStore(ways, 'stale')
+
+  function may({ user }: ConsoleCaller, what: 'read' | 'write', range: KeyRange): boolean {
+    return replica.rights.refusalOf(user, { ...NOTHING, [what]: [range] }) === undefined
+  }
+
+  /** The parts of a range that the caller may read. The store refuses a range that reaches beyond them. */
+  function readable(caller: ConsoleCaller, range: KeyRange): KeyRange[] {
+    if (may(caller, 'read', range)) return [range]
+    return replica.rights.reachOf(caller.user, 'read')?.within(range) ?? []
+  }
+
+  async function count(caller: ConsoleCaller, prefix: Uint8Array): Promise<number> {
+    let sum = 0
+    for (const range of readable(caller, treeOf(prefix))) {
+      // Asks the index directly if it can. Otherwise an open tab would show in the metrics as a read a second for each folder.
+      const query = { ...WHOLE_RANGE, ...range, countOnly: true }
+      const found = replica.machine.isBusy ? undefined : replica.machine.readRange(query, 0, 1024).advance(0)
+      if (found !== undefined && 'code' in found) throw toError(found, { write: false })
+      sum += (found?.rest ?? (await store.range(caller, query))).count
+    }
+    return sum
+  }
+
+  async function summary(caller: ConsoleCaller, prefix: Uint8Array) {
+    const tree = treeOf(prefix)
+    return {
+      total: await count(caller, prefix),
+      isRestricted: !may(caller, 'read', tree),
+      mayWrite: may(caller, 'write', tree),
+    }
+  }
+
+  /** Yields the readable keys with a prefix from `start` on, one batch in each turn of the event loop. */
+  async function* batches(
+    caller: ConsoleCaller,
+    prefix: Uint8Array,
+    start: Uint8Array,
+    query: Partial<RangeQuery>,
+  ): AsyncGenerator<KeyEntry[]> {
+    let from = start
+    for (const range of readable(caller, treeOf(prefix))) {
+      if (Buffer.compare(from, range.from) < 0) from = range.from
+      while (range.to === undefined || Buffer.compare(from, range.to) < 0) {
+        const { entries, more } = await store.range(caller, { ...query, from, to: range.to, keysOnly: true })
+        const last = entries.at(-1)
+        if (last === undefined) break
+        yield entries
+        // A folder may continue in the next range, but is listed once.
+        from = last.version === 0 ? prefixEnd(last.key)! : keyAfter(last.key)
+        await new Promise<void>((resolve) => clock.soon(resolve))
+        if (!more) break
+      }
+    }
+  }
+
+  /** The changes of a key up to a revision. The oldest one that is kept may be from before the compaction. */
+  function changes(caller: ConsoleCaller, key: Uint8Array, until: number, query: Partial<RangeQuery>) {
+    const maxModRevision = until && Math.max(until, replica.machine.compactedRevision)
+    return store.range(caller, { ...rangeOf(key), ...query, changes: true, maxModRevision })
+  }
+
+  return {
+    async listKeys(request, caller) {
+      const prefix = bytesIn(request, 'prefix')
+      const query = { limit: PAGE_ROWS + 1, delimiter: Buffer.from('/'), foldAfter: prefix.length }
+      const entries: KeyEntry[] = []
+      for await (const batch of batches(caller, prefix, bytesIn(request, 'from'), query))
+        if (entries.push(...batch) > PAGE_ROWS) break
+      const rows: (KeyState | Folder)[] = []
+      for (const entry of entries.slice(0, PAGE_ROWS))
+        rows.push(
+          entry.version > 0
+            ? stateOf(entry)
+            : { key: keyString(entry.key), count: await count(caller, entry.key) },
+        )
+      const next = entries[PAGE_ROWS]
+      return { rows, next: next && keyString(next.key), ...(await summary(caller, prefix)) }
+    },
+
+    async searchKeys(request, caller) {
+      const prefix = bytesIn(request, 'prefix')
+      const matches = matcher(keyIn(request, 'part'))
+      const found = { rows: [] as KeyState[], searched: 0, ...(await summary(caller, prefix)) }
+      let turns = 0
+      for await (const batch of batches(caller, prefix, bytesIn(request, 'from'), { limit: KEYS_IN_TURN })) {
+        const isOver = ++turns > MOST_TURNS || caller.signal.aborted
+        for (const entry of batch) {
+          const isMatch = matches(entry.key)
+          if (isOver || (isMatch && found.rows.length === PAGE_ROWS))
+            return { ...found, next: keyString(entry.key) }
+          if (isMatch) found.rows.push(stateOf(entry))
+          found.searched++
+        }
+      }
+      return found
+    },
+
+    async readKey(request, caller) {
+      const range = rangeOf(keyIn(request, 'key'))
+      const minModRevision = revisionIn(request, 'seen') + 1
+      const { entries, count } = await store.range(caller, { ...range, minModRevision, total: true })
+      const entry = count === 0 ? undefined : (keyValueOf(entries[0]) ?? 'unchanged')
+      return { entry, mayWrite: may(caller, 'write', range) }
+    },
+
+    async keyHistory(request, caller) {
+      const query = { limit: PAGE_ROWS, keysOnly: true }
+      const { entries, more } = await changes(
+        caller,
+        keyIn(request, 'key'),
+        revisionIn(request, 'until'),
+        query,
+      )
+      return { changes: entries.map(stateOf), more, compactedRevision: replica.machine.compactedRevision }
+    },
+
+    async keyChange(request, caller) {
+      const key = keyIn(request, 'key')
+      const revision = revisionIn(request, 'revision', 1)
+      // One by one, because two large values may not fit into an answer.
+      const at = async (until: number) => (await changes(caller, key, until, { limit: 1 })).entries[0]
+      const after = await at(revision)
+      if (after?.modRevision !== revision)
+        throw new CompactedError(
+          `the history has no change of this key at revision ${revision}: it may have been compacted`,
+        )
+      const before = await at(revision - 1)
+      return {
+        after: keyValueOf(after),
+        before: before && before.modRevision < revision ? keyValueOf(before) : undefined,
+      }
+    },
+
+    async leaseTimes(request, caller) {
+      const leases = leasesIn(request)
+      const { rest } = await store.read(caller, { leases: { leases, renew: false, keys: false } })
+      return Object.fromEntries(leases.map((id, at) => [String(id), rest?.leases?.[at]?.leftMs ?? 0]))
+    },
+  }
+}
+
+/** Text is found in either case, other bytes only as they are. */
+function matcher(part: Buffer): (key: Uint8Array) => boolean {
+  if (!isUtf8(part)) return (key) => Buffer.from(key).includes(part)
+  const text = part.toString().toLowerCase()
+  const utf8 = new TextDecoder('utf-8', { ignoreBOM: true })
+  return (key) => utf8.decode(key).toLowerCase().includes(text)
+}

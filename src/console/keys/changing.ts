@@ -1,0 +1,131 @@
+import { InvalidArgumentError } from '../../errors.ts'
+import { rangeOf } from '../../kv/rights.ts'
+import { MOST_COMPARED_KEYS } from '../../kv/transactions.ts'
+import { keyAfter } from '../../wire/range.ts'
+import { keyString, stepResultsOf } from '../../wire/transaction.ts'
+import type { Condition, Put, Step } from '../../wire/types.ts'
+import type { ConsoleCaller, ConsoleParts, Methods } from '../method.ts'
+import { bytesIn, keyIn, keyValueOf, revisionIn, valueIn } from './fields.ts'
+import { ConsoleStore, treeOf } from './store.ts'
+
+/** A copy writes at most this many keys at once. */
+const KEYS_IN_PART = 2500
+
+/** The bytes that a put takes in a request or an answer, beside its key and value. */
+const PUT_OVERHEAD = 32
+
+/** Returns the methods that change keys. Each does so only if the keys are still as the user has seen them. */
+export function changingMethods({
+  ways,
+  config,
+}: ConsoleParts): Methods<'saveKey' | 'deleteKey' | 'countTree' | 'deleteTree' | 'copyTree'> {
+  const store = new ConsoleStore(ways, 'linearizable')
+
+  function transact(caller: ConsoleCaller, conditions: Condition[], then: Step[]) {
+    return store.write(caller, {
+      type: 'transaction',
+      maxAnswerBytes: config.maxRequestBytes,
+      conditions,
+      then,
+      otherwise: [],
+    })
+  }
+
+  return {
+    async saveKey(request, caller) {
+      const [key, newValue, seen] = [keyIn(request, 'key'), valueIn(request), revisionIn(request, 'seen')]
+      // A write without a lease would keep the key for ever. If the lease changes meanwhile, so does the revision.
+      const { entries } = await store.range(caller, { ...rangeOf(key), keysOnly: true })
+      const { succeeded, revision, current } = await store.write(caller, {
+        type: 'cas',
+        key,
+        newValue,
+        expected: seen === 0 ? { type: 'absent' } : { type: 'modRevision', modRevision: seen },
+        lease: entries[0]?.modRevision === seen ? entries[0].lease : undefined,
+      })
+      return { succeeded, revision, current: keyValueOf(current && { ...current, key }) }
+    },
+
+    async deleteKey(request, caller) {
+      const range = rangeOf(keyIn(request, 'key'))
+      const { succeeded, revision } = await transact(
+        caller,
+        [{ ...range, subject: 'modRevision', comparison: 'equal', with: revisionIn(request, 'seen', 1) }],
+        [{ type: 'delete', ...range, previous: false }],
+      )
+      if (succeeded) return { succeeded, revision }
+      return { succeeded, revision, current: keyValueOf((await store.range(caller, range)).entries[0]) }
+    },
+
+    async countTree(request, caller) {
+      const { count, revision } = await store.range(caller, {
+        ...treeOf(keyIn(request, 'prefix')),
+        countOnly: true,
+      })
+      return { count, revision }
+    },
+
+    async deleteTree(request, caller) {
+      const tree = treeOf(keyIn(request, 'prefix'))
+      const later = revisionIn(request, 'revision') + 1
+      const added = await store.range(caller, {
+        ...tree,
+        minCreateRevision: later,
+        limit: 1,
+        keysOnly: true,
+        total: true,
+      })
+      if (added.entries.length > 0) return { succeeded: false, deleted: 0 }
+      // A transaction compares only so many keys. For a larger tree, the check above has to do.
+      const noneAdded: Condition = { ...tree, subject: 'createRevision', comparison: 'less', with: later }
+      const conditions = added.count < MOST_COMPARED_KEYS ? [noneAdded] : []
+      const { succeeded, results } = await transact(caller, conditions, [
+        { type: 'delete', ...tree, previous: false },
+      ])
+      const [result] = stepResultsOf(results)
+      return { succeeded, deleted: result?.type === 'delete' ? result.deleted : 0 }
+    },
+
+    async copyTree(request, caller) {
+      const [prefix, to, from] = [keyIn(request, 'prefix'), keyIn(request, 'to'), bytesIn(request, 'from')]
+      const revision = revisionIn(request, 'revision', 1)
+      const isInTree = (key: Buffer): boolean => key.subarray(0, prefix.length).equals(prefix)
+      if (isInTree(to))
+        throw new InvalidArgumentError('the new prefix begins with the old one: choose one outside of it')
+      if (from.length === 0) {
+        const { count } = await store.range(caller, { ...treeOf(to), countOnly: true })
+        if (count > 0) throw occupied()
+      } else if (!isInTree(from)) throw new InvalidArgumentError('"from" must begin with the prefix')
+
+      const rest = { ...treeOf(prefix), ...(from.length > 0 && { from }), limit: KEYS_IN_PART }
+      const { entries, more } = await store.range(caller, rest, revision)
+      const puts: Put[] = []
+      let room = config.maxRequestBytes / 2
+      for (const { key, value } of entries) {
+        room -= to.length + key.length + value.length + PUT_OVERHEAD
+        if (room < 0 && puts.length > 0) break
+        puts.push({ key: Buffer.concat([to, key.subarray(prefix.length)]), value })
+      }
+      if (puts.length === 0) return { copied: 0 }
+
+      const target = { from: puts[0]!.key, to: keyAfter(puts.at(-1)!.key) }
+      const { succeeded } = await transact(
+        caller,
+        [{ ...target, subject: 'version', comparison: 'equal', with: 0 }],
+        puts.map((put) => ({ type: 'put', ...put, previous: false })),
+      )
+      if (!succeeded) throw occupied()
+      const isLast = !more && puts.length === entries.length
+      return {
+        copied: puts.length,
+        next: isLast ? undefined : keyString(keyAfter(entries[puts.length - 1]!.key)),
+      }
+    },
+  }
+}
+
+function occupied(): InvalidArgumentError {
+  return new InvalidArgumentError(
+    'there are keys with the new prefix already: choose another one, or merge them with `balsa copy`',
+  )
+}

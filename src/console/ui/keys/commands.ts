@@ -1,0 +1,64 @@
+import type { Bytes, KeyState } from '../../keys/types.ts'
+import { hexOf, INVISIBLE, utf8Of } from './bytes.ts'
+
+// The commands that do what the buttons do, for a POSIX shell.
+
+/** A command, and where it differs from the button. */
+export interface Equivalent {
+  readonly line: string
+  readonly note?: string | undefined
+}
+
+/** A value of more bytes is left out of the command. */
+const LONGEST_VALUE = 16 * 1024
+
+/** Sets a key if it is still as it was seen. */
+export function saveCommand(key: Bytes, value: Bytes, seen: KeyState | undefined): Equivalent {
+  const isLong = value.length > LONGEST_VALUE
+  if (seen?.lease !== undefined && !isLong && isTypable(key) && isTypable(value))
+    return transaction(seen, { put: utf8Of(key), value: utf8Of(value), leaseId: seen.lease })
+  const cas = `cas ${seen ? `--if-revision ${seen.modRevision}` : '--absent'}`
+  const note = seen?.lease && 'Unlike the button, this command takes the key off its lease.'
+  if (!isLong) return { line: command(cas, key, value), note }
+  return { line: `${command(cas, key)} - < ${isTypable(key) ? 'VALUE_FILE' : 'HEX_FILE'}`, note }
+}
+
+/** Deletes a key if it is still as it was seen. */
+export function deleteCommand(seen: KeyState): Equivalent {
+  if (isTypable(seen.key)) return transaction(seen, { delete: utf8Of(seen.key) })
+  const note = 'Unlike the button, this command also deletes a key that has changed.'
+  return { line: command('delete', seen.key), note }
+}
+
+/** Deletes all keys with a prefix. */
+export function deleteTreeCommand(prefix: Bytes): Equivalent {
+  const option = isTypable(prefix) ? `--prefix=${quoted(utf8Of(prefix)!)}` : `--hex --prefix=${hexOf(prefix)}`
+  return { line: `balsa delete ${option}` }
+}
+
+/** Copies all keys with a prefix. */
+export function copyTreeCommand(prefix: Bytes, to: Bytes): Equivalent {
+  return { line: command('copy', prefix, to) }
+}
+
+function transaction({ key, modRevision }: KeyState, step: object): Equivalent {
+  const body = { if: [{ key: utf8Of(key), modRevision }], then: [step] }
+  return { line: `balsa transaction ${quoted(JSON.stringify(body))}` }
+}
+
+function command(head: string, ...operands: Bytes[]): string {
+  const words = operands.every(isTypable)
+    ? operands.map((each) => utf8Of(each)!)
+    : ['--hex', ...operands.map((each) => hexOf(each))]
+  if (operands.every(isTypable) && words.some((word) => word.startsWith('-'))) words.unshift('--')
+  return `balsa ${head} ${words.map(quoted).join(' ')}`
+}
+
+/** True if the bytes can be pasted into a terminal as they are. A single dash would mean standard input. */
+function isTypable(bytes: Bytes): boolean {
+  return bytes !== '-' && utf8Of(bytes)?.replaceAll('\n', '').search(INVISIBLE) === -1
+}
+
+function quoted(word: string): string {
+  return /^[\w./:@-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`
+}

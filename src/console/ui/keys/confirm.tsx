@@ -1,0 +1,78 @@
+import type { ComponentChildren } from 'preact'
+import { useState } from 'preact/hooks'
+import type { CallError } from '../calls.ts'
+import { Dialog, Problem } from '../components.tsx'
+import type { Equivalent } from './commands.ts'
+
+/** The ends of a dialog that changes keys. */
+export interface Ending {
+  /** Keys were changed, as the message says. */
+  readonly onDone: (message: string) => void
+  readonly onClose: () => void
+}
+
+interface ConfirmProps extends Ending {
+  readonly title: string
+  /** The text of the button. */
+  readonly action: string
+  readonly isDestructive?: boolean
+  /** Undefined while the change cannot be made. */
+  readonly command: Equivalent | undefined
+  /** Makes the change. Resolves to a message, or to undefined if the user has to look again. */
+  readonly run: () => Promise<string | undefined>
+  readonly children: ComponentChildren
+}
+
+/** A dialog that shows a change before it is made, with the command for it beside the button. */
+export function Confirm({
+  title,
+  action,
+  isDestructive,
+  command,
+  run,
+  onDone,
+  onClose,
+  children,
+}: ConfirmProps) {
+  const [isBusy, setBusy] = useState(false)
+  const [error, setError] = useState<CallError>()
+  const isDisabled = isBusy || command === undefined
+  const confirm = async ({ detail: clicks }: MouseEvent): Promise<void> => {
+    // The second half of a double click would confirm a conflict that nobody has seen.
+    if (isDisabled || clicks > 1) return
+    setBusy(true)
+    setError(undefined)
+    const message = await run().catch(setError)
+    setBusy(false)
+    if (message === undefined) return
+    onClose()
+    onDone(message)
+  }
+  return (
+    <Dialog title={title} onClose={onClose}>
+      <div class="keys-stack">
+        {children}
+        <Problem error={error} />
+        {error?.outcomeUnknown && <p class="notice warn">The change may have been made all the same.</p>}
+        <div class="keys-bar">
+          <div class="keys-grow keys-command">
+            {command && (
+              <pre class="keys-value" tabIndex={0} role="region" aria-label="The same as a command">
+                {command.line}
+              </pre>
+            )}
+          </div>
+          <button onClick={onClose}>Cancel</button>
+          <button
+            class={isDestructive ? 'danger' : 'primary'}
+            aria-disabled={isDisabled}
+            onClick={(event) => void confirm(event)}
+          >
+            {action}
+          </button>
+        </div>
+        {command?.note && <p class="muted">{command.note}</p>}
+      </div>
+    </Dialog>
+  )
+}

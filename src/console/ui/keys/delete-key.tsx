@@ -1,0 +1,42 @@
+import { useState } from 'preact/hooks'
+import type { KeyValue } from '../../keys/types.ts'
+import { call } from '../calls.ts'
+import { nameOf } from './bytes.ts'
+import { deleteCommand } from './commands.ts'
+import { Confirm, type Ending } from './confirm.tsx'
+import { Difference } from './difference.tsx'
+
+/** A dialog that deletes a key, if it is still as it was seen. Otherwise it shows what has changed, and asks again. */
+export function DeleteKey({ seen: first, ...ending }: Ending & { seen: KeyValue }) {
+  const [seen, setSeen] = useState(first)
+  const run = async (): Promise<string | undefined> => {
+    const { succeeded, revision, current } = await call('deleteKey', {
+      key: seen.key,
+      seen: seen.modRevision,
+    })
+    if (current !== undefined) return void setSeen(current)
+    return succeeded ? `Deleted at revision ${revision}.` : 'The key was gone already.'
+  }
+  return (
+    <Confirm
+      {...ending}
+      title="Delete a key"
+      action="Delete"
+      isDestructive
+      command={deleteCommand(seen)}
+      run={run}
+    >
+      <p>
+        This deletes <code>{nameOf(seen.key)}</code>. Its value stays in the history until that is compacted.
+      </p>
+      {seen !== first && (
+        <>
+          <p class="notice warn" role="alert">
+            Nothing was deleted: somebody else wrote this key at revision {seen.modRevision}.
+          </p>
+          <Difference before={atob(first.base64)} after={atob(seen.base64)} label="Their change" />
+        </>
+      )}
+    </Confirm>
+  )
+}

@@ -1,0 +1,52 @@
+import { structuredPatch } from 'diff'
+import { useMemo } from 'preact/hooks'
+import type { Bytes } from '../../keys/types.ts'
+import { textOf } from './bytes.ts'
+import { formatted, hexDump } from './formats.ts'
+import { counted } from './words.ts'
+
+/** The limits that keep a tab responsive: changed lines, and characters of all lines together. */
+const MOST_CHANGES = 1000
+const MOST_CHARACTERS = 100_000
+
+/** The lines in which two values differ, with some around them. */
+export function Difference({ before, after, label }: { before: Bytes; after: Bytes; label: string }) {
+  const lines = useMemo(() => linesOf(before, after), [before, after])
+  if (before === after) return <p class="keys-empty">The values are the same.</p>
+  if (lines === undefined)
+    return (
+      <p class="keys-empty">
+        The difference is too large to show: {counted(before.length, 'byte')} before,{' '}
+        {counted(after.length, 'byte')} after.
+      </p>
+    )
+  return (
+    <pre class="keys-value keys-difference" tabIndex={0} role="region" aria-label={label}>
+      {lines.map((line) => {
+        const Line = line.startsWith('+') ? 'ins' : line.startsWith('-') ? 'del' : 'span'
+        return <Line>{`${line[0]} ${line.slice(1)}`}</Line>
+      })}
+    </pre>
+  )
+}
+
+function linesOf(before: Bytes, after: Bytes): string[] | undefined {
+  const [old = '', now = ''] = comparable([before, after]).map((text) => text && `${text}\n`)
+  const patch = structuredPatch('', '', old, now, '', '', { context: 3, maxEditLength: MOST_CHANGES })
+  const lines = patch?.hunks.flatMap((hunk) => [
+    ...(hunk.newStart > 1 ? [`⋯line ${hunk.newStart}`] : []),
+    ...hunk.lines,
+  ])
+  return lines && lines.join('').length <= MOST_CHARACTERS ? lines : undefined
+}
+
+/** JSON is often one long line. So it is compared in its formatted form, unless that hides the whole change. */
+function comparable(values: Bytes[]): (string | undefined)[] {
+  const texts = values.map(textOf)
+  if (texts.includes(undefined)) return values.map((value) => hexDump(value).slice(0, -1))
+  const json = values.flatMap((value) => {
+    const result = formatted(value, value === '' ? 'Text' : 'JSON')
+    return 'text' in result ? [result.text] : []
+  })
+  return json.length === 2 && json[0] !== json[1] ? json : texts
+}

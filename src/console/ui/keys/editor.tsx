@@ -1,0 +1,159 @@
+import { useEffect, useMemo, useState } from 'preact/hooks'
+import type { Bytes, KeyValue } from '../../keys/types.ts'
+import { call } from '../calls.ts'
+import { bytesOf, fromHex, hexOf, keyOf, nameOf, textOf } from './bytes.ts'
+import { saveCommand } from './commands.ts'
+import { Confirm, type Ending } from './confirm.tsx'
+import { Difference } from './difference.tsx'
+import { formatOf, formatted } from './formats.ts'
+import { folderOf, linkTo } from './place.ts'
+import { Choice } from './value.tsx'
+
+interface EditorProps extends Ending {
+  readonly title: string
+  /** The key or, of a new one, its beginning. */
+  readonly name: Bytes
+  readonly isNew?: boolean
+  /** The value to begin with. */
+  readonly value: Bytes
+  /** The key as the user has seen it; undefined if it did not exist. */
+  readonly seen?: KeyValue | undefined
+}
+
+/** A value in a text area. That turns all line breaks into LF, so the original kind is kept apart. */
+interface Draft {
+  readonly notation: 'Text' | 'Hex'
+  readonly text: string
+  readonly lineBreak: string
+}
+
+/** A dialog that sets a key, if it is still as it was seen. Otherwise it shows both versions, and asks again. */
+export function Editor({ title, name, isNew, value: original, seen: first, ...ending }: EditorProps) {
+  const [typedName, setName] = useState(nameOf(name))
+  const [draft, setDraft] = useState(() => draftOf(original))
+  const [lastConflict, setConflict] = useState<{ key: Bytes; current: KeyValue | undefined }>()
+  const key = keyOf(typedName)
+  const conflict = lastConflict?.key === key ? lastConflict : undefined
+  const seen = conflict ? conflict.current : first
+  const stored = useMemo(() => atob(seen?.base64 ?? ''), [seen])
+  const theirs = useMemo(() => draftOf(stored, draft.notation).text, [stored, draft.notation])
+  const value = useMemo(() => valueOf(draft), [draft])
+  const format = useMemo(() => formatOf(original), [original])
+  const checked = useMemo(
+    () => (value === undefined || format === 'Bytes' ? undefined : formatted(value, format)),
+    [value, format],
+  )
+  useGuard(value !== original)
+
+  const save = async (): Promise<string | undefined> => {
+    const { succeeded, revision, current } = await call('saveKey', {
+      key,
+      base64: btoa(value!),
+      seen: seen?.modRevision ?? 0,
+    })
+    if (!succeeded) return void setConflict({ key, current })
+    if (isNew) location.assign(linkTo({ prefix: folderOf(key), key }))
+    return `Saved at revision ${revision}.`
+  }
+  return (
+    <Confirm
+      {...ending}
+      title={title}
+      run={save}
+      action={!conflict ? 'Save' : seen ? 'Replace their version' : 'Create it again'}
+      isDestructive={conflict !== undefined}
+      command={key === '' || value === undefined ? undefined : saveCommand(key, value, seen)}
+    >
+      <div class="keys-bar">
+        {isNew ? (
+          <label class="keys-field keys-grow">
+            Name
+            <input
+              value={typedName}
+              spellcheck={false}
+              autocapitalize="none"
+              onInput={(event) => setName(event.currentTarget.value)}
+            />
+          </label>
+        ) : (
+          <code class="keys-grow">{typedName}</code>
+        )}
+        <Choice
+          label="Edit as"
+          options={
+            draft.notation === 'Text' || (value !== undefined && textOf(value) !== undefined)
+              ? ['Text', 'Hex']
+              : ['Hex']
+          }
+          chosen={draft.notation}
+          onChoose={(notation) => value !== undefined && setDraft(draftOf(value, notation))}
+        />
+      </div>
+      {conflict && (
+        <p class="notice warn" role="alert">
+          Nothing was saved:{' '}
+          {seen
+            ? `somebody else wrote this key at revision ${seen.modRevision}.`
+            : 'this key was deleted meanwhile, or its lease has ended.'}
+        </p>
+      )}
+      <div class="keys-versions">
+        {conflict && seen && (
+          <label class="keys-field">
+            Their version
+            <textarea readOnly value={theirs} />
+          </label>
+        )}
+        <label class="keys-field">
+          {conflict ? 'Your version' : 'New value'}
+          <textarea
+            autofocus={!isNew}
+            spellcheck={false}
+            autocapitalize="none"
+            value={draft.text}
+            onInput={(event) => setDraft({ ...draft, text: event.currentTarget.value })}
+          />
+        </label>
+      </div>
+      {value === undefined && (
+        <p class="notice bad">Write each byte as two hexadecimal digits, such as 0a ff.</p>
+      )}
+      {checked && 'problem' in checked && <p class="notice warn">{checked.problem}</p>}
+      {seen && value !== undefined && value !== stored && (
+        <Difference before={stored} after={value} label="Your change" />
+      )}
+      {seen?.lease && <p class="muted">The key keeps its lease, and ends with it.</p>}
+    </Confirm>
+  )
+}
+
+/** Falls back to hexadecimal digits for a value that would not survive as text. */
+function draftOf(value: Bytes, notation: Draft['notation'] = 'Text'): Draft {
+  const text = textOf(value)?.replace(/\r\n?/g, '\n') ?? ''
+  const draft: Draft = { notation, text, lineBreak: value.includes('\r') ? '\r\n' : '\n' }
+  if (notation === 'Text' && valueOf(draft) === value) return draft
+  return {
+    ...draft,
+    notation: 'Hex',
+    text: value.replace(/[^]{1,16}/g, (line) => `${hexOf(line, ' ').trim()}\n`),
+  }
+}
+
+function valueOf({ notation, text, lineBreak }: Draft): Bytes | undefined {
+  return notation === 'Hex' ? fromHex(text) : bytesOf(text.replaceAll('\n', lineBreak))
+}
+
+/** Keeps a reload or a stray Escape from discarding what was typed. */
+function useGuard(isDirty: boolean): void {
+  useEffect(() => {
+    if (!isDirty) return
+    const ended = new AbortController()
+    const { signal } = ended
+    const pressed = (event: KeyboardEvent): void => {
+      if (event.key === 'Escape' && !confirm('Discard your changes?')) event.preventDefault()
+    }
+    addEventListener('beforeunload', (event) => event.preventDefault(), { signal })
+    addEventListener('keydown', pressed, { signal })
+    return () => ended.abort()
+  }, [isDirty])
+}

@@ -1,0 +1,92 @@
+import { useLayoutEffect, useState } from 'preact/hooks'
+import type { Bytes, KeyValue } from '../../keys/types.ts'
+import { useCall } from '../calls.ts'
+import { Problem } from '../components.tsx'
+import { nameOf } from './bytes.ts'
+import { Difference } from './difference.tsx'
+import { POLL_MS } from './live.ts'
+import { Choice, Value } from './value.tsx'
+
+interface HistoryProps {
+  readonly name: Bytes
+  /** The revision of the key's present value, if it has one. */
+  readonly current: number | undefined
+  /** Undefined if the user may not write the key. */
+  readonly onRestore: ((old: KeyValue) => void) | undefined
+}
+
+/** The changes of a key, the newest first, and what one of them did. */
+export function History(props: HistoryProps) {
+  const [pages, setPages] = useState([0])
+  const { answer, error } = useCall('keyHistory', { key: props.name, until: pages.at(-1)! }, POLL_MS)
+  const { changes = [], more = false, compactedRevision = 0 } = answer ?? {}
+  const [chosen, choose] = useState<number>()
+  // The choice stays when newer changes come: somebody is reading it.
+  useLayoutEffect(() => choose((before) => before ?? changes[0]?.modRevision), [answer])
+  return (
+    <>
+      <Problem error={error} />
+      {answer && changes.length === 0 && <p class="keys-empty">The history has no changes of this key.</p>}
+      <div class="keys-history">
+        <div class="keys-stack">
+          <ol class="keys-rows" aria-label="Changes">
+            {changes.map(({ modRevision, version }) => (
+              <li key={modRevision}>
+                <button aria-current={modRevision === chosen} onClick={() => choose(modRevision)}>
+                  <span class="keys-grow">rev {modRevision}</span>
+                  <span class="muted">
+                    {modRevision === props.current
+                      ? 'current'
+                      : (['deleted', 'created'][version] ?? 'changed')}
+                  </span>
+                </button>
+              </li>
+            ))}
+          </ol>
+          <div class="keys-bar">
+            {pages.length > 1 && <button onClick={() => setPages(pages.slice(0, -1))}>Newer</button>}
+            {more && (
+              <button onClick={() => setPages([...pages, changes.at(-1)!.modRevision - 1])}>Older</button>
+            )}
+          </div>
+        </div>
+        {chosen !== undefined && <Change {...props} revision={chosen} />}
+      </div>
+      {!more && compactedRevision > 0 && (
+        <p class="muted">History before revision {compactedRevision} has been compacted.</p>
+      )}
+    </>
+  )
+}
+
+function Change({ name, revision, current, onRestore }: HistoryProps & { revision: number }) {
+  const { answer, error } = useCall('keyChange', { key: name, revision })
+  const [view, setView] = useState('Difference')
+  const { before, after } = answer ?? {}
+  // Of a deletion, people want the value that was lost.
+  const entry = after ?? before
+  if (entry === undefined) return <Problem error={error} />
+  const isComparable = before !== undefined || entry.version === 1
+  return (
+    <div class="keys-stack">
+      <div class="keys-bar">
+        {isComparable && (
+          <Choice label="Show" options={['Difference', 'Whole value']} chosen={view} onChoose={setView} />
+        )}
+        <span class="keys-grow" />
+        {onRestore && entry.modRevision !== current && (
+          <button onClick={() => onRestore(entry)}>Restore rev {entry.modRevision}…</button>
+        )}
+      </div>
+      {isComparable && view === 'Difference' ? (
+        <Difference
+          before={atob(before?.base64 ?? '')}
+          after={atob(after?.base64 ?? '')}
+          label={`Change at revision ${revision}`}
+        />
+      ) : (
+        <Value value={atob(entry.base64)} fileName={`${nameOf(name)}.${entry.modRevision}`} />
+      )}
+    </div>
+  )
+}

@@ -1,0 +1,90 @@
+import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
+import type { Bytes, KeyValue } from '../../keys/types.ts'
+import { Problem } from '../components.tsx'
+import { nameOf } from './bytes.ts'
+import { DeleteKey } from './delete-key.tsx'
+import { Editor } from './editor.tsx'
+import { History } from './history.tsx'
+import { useKey, useLeaseTimes } from './live.ts'
+import { linkTo, type Place } from './place.ts'
+import { Value } from './value.tsx'
+import { timeLeft } from './words.ts'
+
+/** A key as it is now, or its history. Nothing can be changed here without a dialog. */
+export function KeyView({
+  place,
+  writes,
+  onDone,
+}: {
+  place: Place
+  writes: number
+  onDone: (message: string) => void
+}) {
+  const { shown, error } = useKey(place.key, writes)
+  const entry = shown?.entry
+  const value = useMemo(() => atob(entry?.base64 ?? ''), [entry])
+  const times = useLeaseTimes([entry?.lease])
+  const [editing, edit] = useState<{ title: string; value: Bytes; seen: KeyValue | undefined }>()
+  const [deleting, setDeleting] = useState<KeyValue>()
+  const heading = useRef<HTMLHeadingElement>(null)
+  // Spares the keyboard the rest of the list.
+  useLayoutEffect(() => heading.current?.focus(), [])
+  const name = nameOf(place.key)
+  const isHistory = place.view === 'history'
+  const restore = ({ modRevision, base64 }: KeyValue): void =>
+    edit({ title: `Restore the value of revision ${modRevision}`, value: atob(base64), seen: entry })
+  return (
+    <section class="card keys-key" aria-label="Key">
+      <div class="keys-bar">
+        <h2 class="keys-grow" ref={heading} tabIndex={-1}>
+          {name}
+        </h2>
+        {entry && shown.mayWrite && (
+          <>
+            <button onClick={() => edit({ title: 'Edit', value, seen: entry })}>Edit</button>
+            <button onClick={() => setDeleting(entry)}>Delete…</button>
+          </>
+        )}
+        {shown?.mayWrite === false && <span class="badge">read-only</span>}
+        <a href={linkTo({ ...place, key: '', view: '' })}>Close</a>
+      </div>
+      <Problem error={error} />
+      {entry && (
+        <p class="muted">
+          Version {entry.version} · changed at revision {entry.modRevision} · created at{' '}
+          {entry.createRevision}
+          {entry.lease && (
+            <>
+              {' '}
+              · lease {entry.lease} <span class="badge warn">{timeLeft(times[entry.lease])}</span>
+            </>
+          )}
+        </p>
+      )}
+      <nav class="keys-tabs" aria-label="Views of the key">
+        <a href={linkTo({ ...place, view: '' })} aria-current={!isHistory}>
+          Value
+        </a>
+        <a href={linkTo({ ...place, view: 'history' })} aria-current={isHistory}>
+          History
+        </a>
+      </nav>
+      {shown &&
+        (isHistory ? (
+          <History
+            name={place.key}
+            current={entry?.modRevision}
+            onRestore={shown.mayWrite ? restore : undefined}
+          />
+        ) : entry ? (
+          <Value value={value} fileName={name} />
+        ) : (
+          <p class="keys-empty">
+            There is no such key. If it was deleted, its history may still have the value.
+          </p>
+        ))}
+      {editing && <Editor {...editing} name={place.key} onDone={onDone} onClose={() => edit(undefined)} />}
+      {deleting && <DeleteKey seen={deleting} onDone={onDone} onClose={() => setDeleting(undefined)} />}
+    </section>
+  )
+}

@@ -1,0 +1,99 @@
+import { useEffect, useState } from 'preact/hooks'
+import type { AnswerOf } from '../../api.ts'
+import { type Bytes, type KeyPage, type KeyValue, PAGE_ROWS } from '../../keys/types.ts'
+import { call, pause } from '../calls.ts'
+
+// The page's polls that `useCall` cannot do, because each request depends on the answer before it.
+
+/** The interval at which keys are read again, in milliseconds. */
+export const POLL_MS = 1000
+
+/** A search rests this many times as long as it took, so that an open tab keeps a node busy for 0.2 % of the time at most. */
+const SEARCH_REST = 500
+
+interface Live<Shown> {
+  readonly shown?: Shown | undefined
+  readonly error?: Error | undefined
+}
+
+/** Reads once, passes what it finds to `show`, and resolves to the milliseconds until the next time. */
+type Poll<Shown> = (
+  show: (shown: Shown) => void,
+  signal: AbortSignal,
+  last: Shown | undefined,
+) => Promise<number>
+
+/** Polls for as long as `subject` stays the same, and at once when the number of the user's `writes` changes. */
+function useLive<Shown>(subject: unknown[], writes: number, poll: Poll<Shown> | undefined): Live<Shown> {
+  const id = JSON.stringify(subject)
+  const [state, setState] = useState<Live<Shown> & { id: string }>({ id })
+  const live: Live<Shown> = state.id === id ? state : {}
+  useEffect(() => {
+    const ended = new AbortController()
+    let last = live.shown
+    const show = (shown: Shown | undefined, error?: Error): void => {
+      last = shown
+      if (!ended.signal.aborted) setState({ id, shown, error })
+    }
+    const run = async (): Promise<void> => {
+      while (poll !== undefined && !ended.signal.aborted) {
+        const restMs = await poll(show, ended.signal, last).catch((error: Error) => show(last, error))
+        await pause(restMs ?? POLL_MS)
+      }
+    }
+    void run()
+    return () => ended.abort()
+  }, [id, writes])
+  return live
+}
+
+/** Follows a page of the tree or, with a `part`, of the keys that contain it. `searched` is there until the search has ended. */
+export function useKeyPage(prefix: Bytes, part: Bytes, from: Bytes, writes: number) {
+  return useLive<KeyPage & { searched?: number | undefined }>(
+    [prefix, part, from],
+    writes,
+    async (show, signal, last) => {
+      if (part === '') {
+        show(await call('listKeys', { prefix, from }, signal))
+        return POLL_MS
+      }
+      const began = performance.now()
+      let rows: KeyPage['rows'] = []
+      for (let next = from, searched = 0; ;) {
+        const found: AnswerOf<'searchKeys'> = await call('searchKeys', { prefix, part, from: next }, signal)
+        rows = [...rows, ...found.rows]
+        searched += found.searched
+        if (found.next === undefined || rows.length > PAGE_ROWS) {
+          show({ ...found, rows: rows.slice(0, PAGE_ROWS), next: rows[PAGE_ROWS]?.key, searched: undefined })
+          return Math.max(POLL_MS, SEARCH_REST * (performance.now() - began))
+        }
+        if (last === undefined) show({ ...found, rows, next: undefined, searched })
+        next = found.next
+      }
+    },
+  )
+}
+
+/** Follows a key. Its value is sent only when it has changed. */
+export function useKey(key: Bytes, writes: number) {
+  return useLive<{ entry: KeyValue | undefined; mayWrite: boolean }>(
+    [key],
+    writes,
+    async (show, signal, last) => {
+      const { entry, mayWrite } = await call('readKey', { key, seen: last?.entry?.modRevision ?? 0 }, signal)
+      show({ entry: entry === 'unchanged' ? last?.entry : entry, mayWrite })
+      return POLL_MS
+    },
+  )
+}
+
+/** Follows the milliseconds that leases have left. Only the leader knows them, so there are none while it does not answer. */
+export function useLeaseTimes(ids: readonly (string | undefined)[]): Record<string, number> {
+  const leases = [...new Set(ids)].filter((id) => id !== undefined)
+  const poll: Poll<Record<string, number>> = async (show, signal) => {
+    show(await call('leaseTimes', { leases }, signal))
+    return POLL_MS
+  }
+  const { shown = {}, error } = useLive(leases, 0, leases.length > 0 ? poll : undefined)
+  return error ? {} : shown
+}

@@ -1,0 +1,107 @@
+import { useRef, useState } from 'preact/hooks'
+import type { AnswerOf } from '../../api.ts'
+import type { Bytes } from '../../keys/types.ts'
+import { call, useCall } from '../calls.ts'
+import { Problem } from '../components.tsx'
+import { keyOf, nameOf } from './bytes.ts'
+import { copyTreeCommand, deleteTreeCommand } from './commands.ts'
+import { Confirm, type Ending } from './confirm.tsx'
+import { counted } from './words.ts'
+
+/** A dialog that counts the keys with a prefix, and deletes them unless more have come since. */
+export function DeleteTree({ prefix, ...ending }: Ending & { prefix: Bytes }) {
+  const { answer: tree, error, reload } = useCall('countTree', { prefix })
+  const [hasGrown, setGrown] = useState(false)
+  const keys = tree ? counted(tree.count, 'key') : 'keys'
+  const run = async (): Promise<string | undefined> => {
+    const { succeeded, deleted } = await call('deleteTree', { prefix, revision: tree!.revision })
+    if (succeeded) return `Deleted ${counted(deleted, 'key')}.`
+    setGrown(true)
+    return void reload()
+  }
+  return (
+    <Confirm
+      {...ending}
+      title="Delete a subtree"
+      action={`Delete ${keys}`}
+      isDestructive
+      command={tree && deleteTreeCommand(prefix)}
+      run={run}
+    >
+      <p>
+        This deletes the <strong>{keys}</strong> with the prefix <code>{nameOf(prefix)}</code>, all at once.
+      </p>
+      {hasGrown && (
+        <p class="notice warn" role="alert">
+          Nothing was deleted: keys were added meanwhile. Check the new count.
+        </p>
+      )}
+      <Problem error={error} />
+    </Confirm>
+  )
+}
+
+/** A dialog that counts the keys with a prefix, and copies them, part by part, as they were then. */
+export function CopyTree({ prefix, onDone, onClose }: Ending & { prefix: Bytes }) {
+  const { answer: tree, error } = useCall('countTree', { prefix })
+  const [name, setName] = useState('')
+  const [progress, setProgress] = useState(0)
+  const isCancelled = useRef(false)
+  const to = keyOf(name)
+  const keys = tree ? counted(tree.count, 'key') : 'keys'
+  const run = async (): Promise<string | undefined> => {
+    let copied = 0
+    for (let from: Bytes | undefined = ''; from !== undefined;) {
+      if (isCancelled.current) return void onDone(`Stopped after copying ${counted(copied, 'key')}.`)
+      const part: AnswerOf<'copyTree'> = await call('copyTree', {
+        prefix,
+        to,
+        revision: tree!.revision,
+        from,
+      })
+      setProgress((copied += part.copied))
+      from = part.next
+    }
+    return `Copied ${counted(copied, 'key')}.`
+  }
+  const close = (): void => {
+    isCancelled.current = true
+    onClose()
+  }
+  return (
+    <Confirm
+      title="Copy a subtree"
+      action={`Copy ${keys}`}
+      command={tree && to !== '' ? copyTreeCommand(prefix, to) : undefined}
+      run={run}
+      onDone={onDone}
+      onClose={close}
+    >
+      <p>
+        This copies the <strong>{keys}</strong> with the prefix <code>{nameOf(prefix)}</code>. No key is
+        replaced, and the copies have no leases.
+      </p>
+      <label class="keys-field">
+        New prefix
+        <input
+          value={name}
+          readOnly={progress > 0}
+          spellcheck={false}
+          autocapitalize="none"
+          onInput={(event) => setName(event.currentTarget.value)}
+        />
+      </label>
+      {to !== '' && (
+        <p class="muted">
+          <code>{nameOf(prefix)}example</code> becomes <code>{name}example</code>.
+        </p>
+      )}
+      {progress > 0 && (
+        <p class="notice">
+          Copied {progress.toLocaleString('en')} of {keys}. If this stops, the command below copies the rest.
+        </p>
+      )}
+      <Problem error={error} />
+    </Confirm>
+  )
+}

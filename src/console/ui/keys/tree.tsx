@@ -1,0 +1,153 @@
+import { useLayoutEffect, useRef, useState } from 'preact/hooks'
+import type { Bytes, KeyPage } from '../../keys/types.ts'
+import { Problem } from '../components.tsx'
+import { nameOf } from './bytes.ts'
+import { useKeyPage, useLeaseTimes } from './live.ts'
+import { folderOf, linkTo, type Place } from './place.ts'
+import { CopyTree, DeleteTree } from './subtree.tsx'
+import { counted, timeLeft } from './words.ts'
+
+/** A row shows this many characters of a key. */
+const LONGEST_NAME = 300
+
+/** One page of a folder, or of the results of a search. */
+export function Tree({
+  place,
+  writes,
+  onDone,
+}: {
+  place: Place
+  writes: number
+  onDone: (message: string) => void
+}) {
+  const { prefix, part, from } = place
+  const { shown: page, error } = useKeyPage(prefix, part, from, writes)
+  const [action, setAction] = useState<{ Ask: typeof CopyTree; prefix: Bytes }>()
+  const here = linkTo({ prefix, part, from })
+  // The beginning of the page that led to each page.
+  const previous = useRef(new Map<string, Bytes>()).current
+  const turnTo = (from: Bytes): void => location.assign(linkTo({ ...place, from }))
+  const forward = (next: Bytes): void => {
+    previous.set(linkTo({ prefix, part, from: next }), from)
+    turnTo(next)
+  }
+  return (
+    <>
+      <div class="keys-bar">
+        <Path prefix={prefix} />
+        {page && page.total > 0 && prefix !== '' && part === '' && !page.isRestricted && (
+          <>
+            <button class="quiet" onClick={() => setAction({ Ask: CopyTree, prefix })}>
+              Copy all…
+            </button>
+            {page.mayWrite && (
+              <button class="quiet" onClick={() => setAction({ Ask: DeleteTree, prefix })}>
+                Delete all…
+              </button>
+            )}
+          </>
+        )}
+      </div>
+      <Problem error={error} />
+      {page && page.rows.length > 0 ? (
+        <Rows key={here} rows={page.rows} place={place} />
+      ) : (
+        <p class="keys-empty">
+          {page === undefined || page.searched !== undefined
+            ? 'Looking…'
+            : part === ''
+              ? 'There are no keys here.'
+              : 'No key matches.'}{' '}
+          {page?.total === 0 && !page.isRestricted && folderOf(prefix) !== prefix && (
+            <a href={linkTo({ prefix, key: prefix, view: 'history' })}>Look for a deleted key of this name</a>
+          )}
+        </p>
+      )}
+      <div class="keys-bar">
+        <span class="muted keys-grow" aria-live={part === '' ? 'off' : 'polite'}>
+          {page && summary(page, place)}
+        </span>
+        {(from !== '' || page?.next !== undefined) && (
+          <>
+            <button aria-disabled={from === ''} onClick={() => turnTo(previous.get(here) ?? '')}>
+              {from === '' || previous.has(here) ? 'Previous' : 'First'}
+            </button>
+            <button aria-disabled={page?.next === undefined} onClick={() => page?.next && forward(page.next)}>
+              Next
+            </button>
+          </>
+        )}
+      </div>
+      {action && <action.Ask prefix={action.prefix} onDone={onDone} onClose={() => setAction(undefined)} />}
+    </>
+  )
+}
+
+function summary(
+  { total, rows, next, searched, isRestricted }: KeyPage & { searched?: number | undefined },
+  { part, from }: Place,
+): string {
+  const keys = counted(total, 'key') + (isRestricted ? ' that you may read' : '')
+  if (searched !== undefined) return `Searched ${searched.toLocaleString('en')} of ${keys}…`
+  if (part === '') return keys
+  return `${next === undefined ? '' : 'Over '}${counted(rows.length, from === '' ? 'result' : 'more result')} in ${keys}`
+}
+
+function Path({ prefix }: { prefix: Bytes }) {
+  const steps = [...prefix.matchAll(/[^/]*\/|[^/]+/g)]
+  return (
+    <nav class="keys-path keys-grow" aria-label="Path">
+      <a href={linkTo({})}>All keys</a>
+      {steps.map(({ 0: step, index }) => (
+        <a href={linkTo({ prefix: prefix.slice(0, index) + step })}>{nameOf(step)}</a>
+      ))}
+    </nav>
+  )
+}
+
+function Rows({ rows, place }: { rows: KeyPage['rows']; place: Place }) {
+  const times = useLeaseTimes(rows.map((row) => ('count' in row ? undefined : row.lease)))
+  const [atFirst] = useState(() => new Set(rows.map((row) => JSON.stringify(row))))
+  const list = useRef<HTMLUListElement>(null)
+  // Opening a folder removes the link that had the focus.
+  useLayoutEffect(() => {
+    if (document.activeElement === document.body && place.prefix !== '' && place.key === '')
+      list.current?.querySelector('a')?.focus({ preventScroll: true })
+  }, [])
+  const shared = folderOf(place.prefix).length
+  return (
+    <ul class="keys-rows" aria-label="Keys" ref={list} onKeyDown={moveFocus}>
+      {rows.map((row) => {
+        const isFolder = 'count' in row
+        const figure = isFolder ? counted(row.count, 'key') : `rev ${row.modRevision}`
+        const name = nameOf(row.key.slice(shared) || row.key)
+        return (
+          <li key={row.key}>
+            <a
+              href={linkTo(isFolder ? { prefix: row.key } : { ...place, key: row.key })}
+              data-folder={isFolder}
+              aria-current={!isFolder && row.key === place.key}
+            >
+              <code class="keys-grow">
+                {name.length > LONGEST_NAME ? `${name.slice(0, LONGEST_NAME)}…` : name}
+              </code>
+              {!isFolder && row.lease && <span class="badge warn">{timeLeft(times[row.lease])}</span>}
+              <span key={figure} class="muted" data-changed={!atFirst.has(JSON.stringify(row))}>
+                {figure}
+              </span>
+            </a>
+          </li>
+        )
+      })}
+    </ul>
+  )
+}
+
+function moveFocus(event: KeyboardEvent): void {
+  const links = [...(event.currentTarget as Element).querySelectorAll('a')]
+  const at = links.indexOf(event.target as HTMLAnchorElement)
+  const to = { ArrowDown: at + 1, ArrowUp: at - 1, Home: 0, End: links.length - 1 }[event.key]
+  if (to === undefined) return
+  event.preventDefault()
+  links[to]?.focus()
+}

@@ -1,0 +1,75 @@
+import { useMemo, useState } from 'preact/hooks'
+import type { Bytes } from '../../keys/types.ts'
+import { arrayOf } from './bytes.ts'
+import { type Format, formatOf, FORMATS, formatted } from './formats.ts'
+import { counted } from './words.ts'
+
+/** A value is shown in pieces of this many characters. A browser takes seconds to lay out a megabyte. */
+const PIECE = 32 * 1024
+
+/** The names in a document, as the first group. */
+const NAMES: Partial<Record<Format, RegExp>> = {
+  JSON: /(^ *"[^"\\\n]*(?:\\.[^"\\\n]*)*"):/m,
+  YAML: /(^[ -]{0,80}[\w"][\w./"-]*):(?=\s)/m,
+}
+
+/** A value to look at, in the format that it seems to have or in another one. */
+export function Value({ value, fileName }: { value: Bytes; fileName: string }) {
+  const [chosen, choose] = useState<Format>()
+  const [length, setLength] = useState(PIECE)
+  const format = useMemo(() => chosen ?? formatOf(value), [chosen, value])
+  const shown = useMemo(() => formatted(value, format), [value, format])
+  return (
+    <>
+      <div class="keys-bar">
+        <Choice label="Show as" options={FORMATS} chosen={format} onChoose={choose} />
+        <span class="muted keys-grow">{counted(value.length, 'byte')}</span>
+        <button onClick={() => download(value, fileName)}>Download</button>
+      </div>
+      {'problem' in shown ? (
+        <p class="keys-empty">{shown.problem}</p>
+      ) : value === '' ? (
+        <p class="keys-empty">The value is empty.</p>
+      ) : (
+        <pre class="keys-value" data-format={format} tabIndex={0} role="region" aria-label="Value">
+          {highlighted(shown.text.slice(0, length), NAMES[format])}
+        </pre>
+      )}
+      {'text' in shown && shown.text.length > length && (
+        <div class="keys-bar">
+          <span class="muted">Showing the first {Math.ceil((99 * length) / shown.text.length)} %.</span>
+          <button onClick={() => setLength(length + PIECE)}>Show more</button>
+        </div>
+      )}
+    </>
+  )
+}
+
+function highlighted(text: string, names: RegExp | undefined) {
+  if (names === undefined) return text
+  return text.split(names).map((part, at) => (at % 2 === 0 ? part : <span class="keys-name">{part}:</span>))
+}
+
+function download(value: Bytes, fileName: string): void {
+  const href = URL.createObjectURL(new Blob([arrayOf(value)], { type: 'application/octet-stream' }))
+  Object.assign(document.createElement('a'), { href, download: fileName }).click()
+  URL.revokeObjectURL(href)
+}
+
+/** A row of buttons, of which one is pressed. */
+export function Choice<Option extends string>(props: {
+  label: string
+  options: readonly Option[]
+  chosen: Option
+  onChoose: (option: Option) => void
+}) {
+  return (
+    <div class="keys-choice" role="group" aria-label={props.label}>
+      {props.options.map((option) => (
+        <button type="button" aria-pressed={option === props.chosen} onClick={() => props.onChoose(option)}>
+          {option}
+        </button>
+      ))}
+    </div>
+  )
+}

@@ -1,0 +1,145 @@
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { after, before, describe, it } from 'node:test'
+import { promisify } from 'node:util'
+import type { Browser, Page } from 'playwright-core'
+import { CLI } from '../../bench/local-cluster.ts'
+import { BalsaClient } from '../../src/client/client.ts'
+import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
+import { type LiveNode, startLiveNode } from '../support/live-cluster.ts'
+
+const press = (page: Page, name: string) => page.getByRole('button', { name, exact: true }).click()
+const follow = (page: Page, name: string) => page.getByRole('link', { name }).click()
+const see = (page: Page, text: string | RegExp) => page.getByText(text).first().waitFor()
+const region = (page: Page, name: string) => page.getByRole('region', { name }).textContent()
+
+describe('the page Keys', { skip: NO_BROWSER }, () => {
+  let browser: Browser
+  let node: LiveNode
+  let client: BalsaClient
+  const open = (query: string) => openConsole(browser, node.clientAddress, `keys?${query}`)
+
+  before(async () => {
+    browser = await launchBrowser()
+    node = await startLiveNode()
+    client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 60_000 })
+  })
+  after(async () => {
+    await browser.close()
+    await client.close()
+    await node.stop()
+  })
+
+  it('browses, searches, copies and deletes among 100,000 keys', async () => {
+    for (let first = 100_000; first < 200_000; first += 10_000)
+      await client.putMany(Array.from({ length: 10_000 }, (_, i) => [`users/${first + i}`, ''] as const))
+    await using tab = await open('')
+    const { page } = tab
+    await follow(page, 'users/ 100,000 keys')
+    await press(page, 'Next')
+    await see(page, '100099')
+    assert.equal(await page.getByRole('listitem').count(), 50)
+    await press(page, 'Previous')
+    await see(page, '100049')
+    await page.getByLabel('Contains').fill('99999')
+    await page.keyboard.press('Enter')
+    await see(page, '1 result in 100,000 keys')
+    await see(page, '199999')
+
+    await page.getByLabel('Contains').clear()
+    await page.getByLabel('Begins with').fill('users/15')
+    await page.keyboard.press('Enter')
+    await press(page, 'Copy all…')
+    await page.getByLabel('New prefix').fill('users/25')
+    assert.equal(await region(page, 'command'), 'balsa copy users/15 users/25')
+    await press(page, 'Copy 10,000 keys')
+    await see(page, 'Copied 10,000 keys.')
+    await follow(page, 'users/')
+    await see(page, '110,000 keys')
+    await press(page, 'Delete all…')
+    await press(page, 'Delete 110,000 keys')
+    await see(page, 'There are no keys here.')
+  })
+
+  it('shows changes as they come, and both versions in a conflict', async () => {
+    await using tab = await open('key=motto')
+    const { page } = tab
+    await see(page, 'There is no such key')
+    await client.put('motto', 'first\r\n', { ttlMs: 7200_000 })
+    await see(page, /1h \d+m left/)
+    await press(page, 'Edit')
+    await page.getByLabel('New value').fill('mine\n')
+    await client.put('motto', 'theirs')
+    await press(page, 'Save')
+    assert.equal(await page.getByLabel('Their version').inputValue(), 'theirs')
+    assert.equal(await page.getByLabel('Your version').inputValue(), 'mine\n')
+    assert.equal((await client.get('motto'))?.text(), 'theirs')
+    await assertAccessible(page)
+    await press(page, 'Replace their version')
+    await see(page, 'Saved at revision')
+    assert.equal((await client.get('motto'))?.text(), 'mine\r\n')
+  })
+
+  it('shows differences in the history, and restores a deleted key', async () => {
+    const { revision } = await client.put('pool', '{"size":1,"idle":5}')
+    await client.put('pool', '{"size":2,"idle":5}')
+    await using tab = await open('key=pool')
+    const { page } = tab
+    await follow(page, 'History')
+    assert.equal(await page.locator('del').textContent(), '-   "size": 1,')
+    assert.equal(await page.locator('ins').textContent(), '+   "size": 2,')
+    await assertAccessible(page)
+    await press(page, 'Delete…')
+    await press(page, 'Delete')
+    await page.getByText('Version 2').waitFor({ state: 'detached' })
+    await press(page, `rev ${revision} created`)
+    await press(page, `Restore rev ${revision}…`)
+    await press(page, 'Save')
+    await see(page, 'Saved at revision')
+    assert.equal((await client.get('pool'))?.text(), '{"size":1,"idle":5}')
+  })
+
+  it('shows markup as text, and a large value in pieces', async () => {
+    const markup = '<img src=x onerror=alert(1)><script>alert(1)'
+    await client.putMany([
+      [markup, markup],
+      ['large', 'x'.repeat(1_500_000)],
+    ])
+    await using tab = await open('')
+    const { page } = tab
+    await follow(page, markup)
+    assert.equal(await region(page, 'Value'), markup)
+    assert.equal(await page.locator('main img, main script').count(), 0)
+    await assertAccessible(page)
+    await follow(page, 'large')
+    await see(page, '1,500,000 bytes')
+    assert.equal((await region(page, 'Value'))?.length, 32 * 1024)
+  })
+
+  it('shows commands that a shell runs as they stand, also for binary keys and leases', async () => {
+    await client.put('leased', '', { ttlMs: 3600_000 })
+    await using tab = await open('key=leased')
+    const { page } = tab
+    const value = `it's "$HOME"\n\`echo é\` \\`
+    const runCommand = async (): Promise<void> => {
+      await page.getByLabel('New value').fill(value)
+      const script = `balsa() { "$NODE" "$CLI" "$@"; }; ${await region(page, 'command')}`
+      const env = { NODE: process.execPath, CLI, BALSA_ENDPOINTS: node.clientAddress }
+      await promisify(execFile)('/bin/sh', ['-c', script], { env })
+      await press(page, 'Cancel')
+    }
+    await press(page, 'Edit')
+    await runCommand()
+    await see(page, /Version 2.*lease/)
+    for (const name of ['-dash', '\\xff\\x00']) {
+      await press(page, 'New key')
+      await page.getByLabel('Name').fill(name)
+      await runCommand()
+    }
+    for (const key of ['leased', '-dash', Uint8Array.of(0xff, 0)])
+      assert.equal((await client.get(key))?.text(), value)
+    await follow(page, '\\xff\\x00')
+    await see(page, 'Version 1')
+    assert.equal(await region(page, 'Value'), value)
+  })
+})

@@ -1,0 +1,173 @@
+import assert from 'node:assert/strict'
+import { after, before, describe, it } from 'node:test'
+import type { Api, RequestOf } from '../../src/console/api.ts'
+import { callConsole } from '../support/console.ts'
+import { allFeatures, LiveCluster } from '../support/live-cluster.ts'
+import { temporaryFolder } from '../support/temporary-folder.ts'
+import { until } from '../support/until.ts'
+
+describe("the console's methods for keys, at a follower", () => {
+  let cluster: LiveCluster
+  let follower: string
+  const call = <Name extends keyof Api>(name: Name, request: RequestOf<Name>, token?: string) =>
+    callConsole(follower, name, request, token)
+  const save = (key: string, value: string, seen = 0) => call('saveKey', { key, base64: btoa(value), seen })
+  const list = async (prefix: string, token?: string) => {
+    const { rows } = await call('listKeys', { prefix, from: '' }, token)
+    return rows.map((row) => ('count' in row ? `${row.key} ${row.count}` : row.key))
+  }
+
+  before(async () => {
+    // A change of leader would leave the outcome of a write unknown.
+    cluster = await LiveCluster.start(temporaryFolder(), 2, 'keys', { electionMs: '1500' })
+    await allFeatures(cluster.nodes)
+    const { nodes } = await cluster.client.status()
+    follower = cluster.addresses[nodes.find(({ id }) => id === 'n1')!.role === 'leader' ? 1 : 0]!
+    await cluster.client.putMany(
+      Array.from({ length: 2600 }, (_, i) => [`many/${1000 + i}`, `${i}`] as const),
+    )
+    // The follower answers these once it has applied them, and so all before them.
+    for (const key of ['app/', 'app/a/1', 'app/a/2', 'app/b/1', 'app/c/1', 'app/Name', '\xff\xff/\0'])
+      await save(key, key)
+  })
+  after(() => cluster[Symbol.asyncDispose]())
+
+  it('lists folders with counts, in pages', async () => {
+    assert.deepEqual(await list(''), ['app/ 6', 'many/ 2600', '\xff\xff/ 1'])
+    assert.deepEqual(await list('app/'), ['app/', 'app/Name', 'app/a/ 2', 'app/b/ 1', 'app/c/ 1'])
+    assert.deepEqual(await list('\xff\xff/'), ['\xff\xff/\0'])
+    const { rows, next, total } = await call('listKeys', { prefix: 'many/', from: 'many/1050' })
+    assert.deepEqual([rows[0]?.key, rows.length, next, total], ['many/1050', 50, 'many/1100', 2600])
+  })
+
+  it('searches for text in either case, and for bytes', async () => {
+    for (const [part, key] of [
+      ['nAME', 'app/Name'],
+      ['3599', 'many/3599'],
+      ['\xff/', '\xff\xff/\0'],
+    ] as const) {
+      const { rows, next } = await call('searchKeys', { prefix: '', from: '', part })
+      assert.deepEqual([rows.map((row) => row.key), next], [[key], undefined])
+    }
+    assert.equal((await call('searchKeys', { prefix: '', from: '', part: 'y/2' })).next, 'many/2050')
+  })
+
+  it('saves and deletes only what was seen', async () => {
+    const first = await save('k', 'one')
+    const second = await save('k', 'two', first.revision)
+    for (const { succeeded, current } of [
+      await save('k', 'x'),
+      await save('k', 'x', first.revision),
+      await call('deleteKey', { key: 'k', seen: first.revision }),
+    ])
+      assert.deepEqual([succeeded, current?.base64], [false, btoa('two')])
+    const seen = { key: 'k', seen: second.revision }
+    assert.equal((await call('readKey', seen)).entry, 'unchanged')
+    assert.ok((await call('deleteKey', seen)).succeeded)
+    assert.equal((await call('readKey', seen)).entry, undefined)
+    assert.equal((await save('k', 'x', second.revision)).succeeded, false)
+  })
+
+  it('keeps the lease of a key', async () => {
+    const { revision } = await cluster.client.put('leased', 'one', { ttlMs: 3600_000 })
+    assert.ok((await save('leased', 'two', revision)).succeeded)
+    const [now, old] = (await call('keyHistory', { key: 'leased', until: 0 })).changes
+    assert.equal(now!.lease, old!.lease)
+    assert.ok((await call('leaseTimes', { leases: [now!.lease!] }))[now!.lease!]! > 0)
+  })
+
+  it('copies a subtree as it was counted, and replaces nothing', async () => {
+    const { revision } = await call('countTree', { prefix: 'many/' })
+    await save('many/later', '')
+    const copy = { prefix: 'many/', to: 'copy/', revision, from: '' }
+    const first = await call('copyTree', copy)
+    assert.deepEqual(await call('copyTree', { ...copy, from: first.next! }), { copied: 100 })
+    assert.deepEqual(await list('copy'), ['copy/ 2600'])
+    assert.equal((await cluster.client.get('copy/3599'))?.text(), '2599')
+    await assert.rejects(call('copyTree', { ...copy, from: first.next! }), /already/)
+    await assert.rejects(call('copyTree', { ...copy, to: 'app/' }), /already/)
+    await assert.rejects(call('copyTree', { ...copy, to: 'many/in/' }), /begins with the old/)
+  })
+
+  it('deletes a subtree unless it has grown since it was counted', async () => {
+    await save('old/1', '')
+    const { revision } = await call('countTree', { prefix: 'old/' })
+    const added = await save('old/2', '')
+    assert.deepEqual(await call('deleteTree', { prefix: 'old/', revision }), { succeeded: false, deleted: 0 })
+    assert.deepEqual(await call('deleteTree', { prefix: 'old/', revision: added.revision }), {
+      succeeded: true,
+      deleted: 2,
+    })
+  })
+
+  it('shows changes back to the one that counted at the compaction', async () => {
+    const one = (await save('h', 'one')).revision
+    const two = (await save('h', 'two', one)).revision
+    await cluster.client.compact((await save('other', '')).revision)
+    const gone = (await call('deleteKey', { key: 'h', seen: two })).revision
+    const { changes } = await call('keyHistory', { key: 'h', until: 0 })
+    assert.deepEqual(
+      changes.map(({ modRevision }) => modRevision),
+      [gone, two],
+    )
+    const sides = async (revision: number) => {
+      const change = await call('keyChange', { key: 'h', revision })
+      return [change.before?.base64, change.after?.base64]
+    }
+    assert.deepEqual(await sides(gone), [btoa('two'), undefined])
+    assert.deepEqual(await sides(two), [undefined, btoa('two')])
+    await assert.rejects(sides(one), { code: 'COMPACTED' })
+  })
+
+  it('refuses bad requests', async () => {
+    const invalid = { code: 'INVALID_ARGUMENT' }
+    await assert.rejects(call('deleteTree', { prefix: '', revision: 1 }), invalid)
+    await assert.rejects(save('€', ''), invalid)
+    await assert.rejects(save('k', '', -1), invalid)
+    await assert.rejects(call('saveKey', { key: 'k', base64: '*', seen: 0 }), invalid)
+    await assert.rejects(call('leaseTimes', { leases: ['9'.repeat(19)] }), invalid)
+  })
+
+  it('shows a user only what they may read', async () => {
+    const { client } = cluster
+    await client.changeRights({ action: 'addUser', user: 'root' })
+    await client.changeRights({ action: 'addUser', user: 'ada', password: 'secret' })
+    await client.changeRights({ action: 'addRole', role: 'some' })
+    for (const prefix of ['app/a/', 'app/c/'])
+      await client.changeRights({
+        action: 'grantPermission',
+        role: 'some',
+        range: { prefix },
+        read: true,
+        write: false,
+      })
+    await client.changeRights({ action: 'grantRole', user: 'ada', role: 'some' })
+    await client.changeRights({ action: 'enable' })
+    await until('access control', async () => (await call('session', {})).access !== 'open')
+    const { token } = await call('login', { user: 'ada', password: 'secret' })
+
+    assert.deepEqual(await list('', token), ['app/ 3'])
+    assert.deepEqual(await list('app/', token), ['app/a/ 2', 'app/c/ 1'])
+    assert.deepEqual(await list('app/b/', token), [])
+    const { rows, total, searched, isRestricted } = await call(
+      'searchKeys',
+      { prefix: '', from: '', part: '1' },
+      token,
+    )
+    assert.deepEqual(
+      [rows.map(({ key }) => key), total, searched, isRestricted],
+      [['app/a/1', 'app/c/1'], 3, 3, true],
+    )
+    assert.equal((await call('readKey', { key: 'app/a/1', seen: 0 }, token)).mayWrite, false)
+    const { revision } = await call('countTree', { prefix: 'app/a/' }, token)
+    const denied = { code: 'PERMISSION_DENIED' }
+    await assert.rejects(call('readKey', { key: 'app/b/1', seen: 0 }, token), denied)
+    await assert.rejects(call('keyHistory', { key: 'app/b/1', until: 0 }, token), denied)
+    await assert.rejects(call('saveKey', { key: 'app/a/3', base64: '', seen: 0 }, token), denied)
+    await assert.rejects(call('deleteTree', { prefix: 'app/a/', revision }, token), denied)
+    await assert.rejects(
+      call('copyTree', { prefix: 'app/a/', to: 'app/c/x/', revision, from: '' }, token),
+      denied,
+    )
+  })
+})

@@ -1,0 +1,30 @@
+import assert from 'node:assert/strict'
+import { it } from 'node:test'
+import { bytesOf, keyOf, nameOf } from '../../src/console/ui/keys/bytes.ts'
+import { formatOf, formatted } from '../../src/console/ui/keys/formats.ts'
+
+it('gives each key a visible name that leads back to it', () => {
+  assert.equal(nameOf(`${bytesOf('é🙂\u202e')}\n\xff\\a`), 'é🙂\\xe2\\x80\\xae\\x0a\\xff\\a')
+  const parts = ['\\', 'x', 'ff', 'x5c', '\xff', '\xc3', '\xa9', '\0', bytesOf('\ufeff')]
+  for (const a of parts)
+    for (const b of parts) for (const c of parts) assert.equal(keyOf(nameOf(a + b + c)), a + b + c)
+})
+
+it('guesses the format of a value', () => {
+  assert.deepEqual(['[1]', 'a: 1\nb: 2', 'note: hello', '{', '\xff', 'a\0'].map(formatOf), [
+    'JSON',
+    'YAML',
+    'Text',
+    'Text',
+    'Bytes',
+    'Bytes',
+  ])
+})
+
+it('formats without changing numbers, strings or comments', () => {
+  assert.deepEqual(formatted('{"a":12345678901234567890,"a":["\\", {",{}]}', 'JSON'), {
+    text: '{\n  "a": 12345678901234567890,\n  "a": [\n    "\\", {",\n    {}\n  ]\n}',
+  })
+  assert.deepEqual(formatted('# why\na:   [1.10, 007]', 'YAML'), { text: '# why\na:\n  - 1.10\n  - 007\n' })
+  assert.ok('problem' in formatted('a: [', 'YAML'))
+})
