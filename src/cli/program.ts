@@ -49,6 +49,7 @@ export const COMMANDS: Commands = Object.freeze({
   }),
   ...group('At the prompt:', {
     shell: async () => (await import('./commands/shell.ts')).shellOf(CLIENT_COMMANDS),
+    top: async () => (await import('./commands/top.ts')).addTop,
     completion: async () => (await import('./commands/completion.ts')).completionOf(COMMANDS),
   }),
 })

@@ -11,7 +11,7 @@ import type { Server } from '../rpc/server.ts'
 import { backupHandler } from '../services/backup-service.ts'
 import { Callers } from '../services/callers.ts'
 import { type ClientHost, clusterOf, ExchangeService } from '../services/exchange-service.ts'
-import { statusHandler, transferAtLeader } from '../services/cluster-service.ts'
+import { statusHandler, statusReaders, transferAtLeader } from '../services/cluster-service.ts'
 import type { Forwarder } from '../services/forwarder.ts'
 import { KV_METHODS } from '../services/kv-methods.ts'
 import { membersAtLeader } from '../services/members-service.ts'
@@ -120,15 +120,16 @@ export function addServices(parts: ServicesParts): {
     alarm: () => upkeep.alarm,
     certificates: () => certificates.status,
   }
+  const status = statusReaders(replica, description, systemClock())
   const author = { clusterId, clusterName, nodeId: id, version }
   const backup = backupHandler({ replica, callers, forwarder, author, clock: systemClock() })
   clients.addService(
     { Status, Backup, StateDigests },
-    { Status: statusHandler(replica, description), Backup: backup, StateDigests: digests },
+    { Status: statusHandler(status.exact), Backup: backup, StateDigests: digests },
   )
   parts.health.addTo(clients)
   addReflection(clients)
-  peers.addService({ StateDigests }, { StateDigests: digests })
+  peers.addService({ Status, StateDigests }, { Status: statusHandler(status.quick), StateDigests: digests })
   const gateway = jsonGateway(etcd)
   const webConsole = lazyConsole({
     core: parts.core,

@@ -1,17 +1,20 @@
 import { resolve } from 'node:path'
 import type { handleUnaryCall } from '@grpc/grpc-js'
+import { atMost, type Clock } from '../clock.ts'
 import { BalsaError } from '../errors.ts'
 import {
   transferRequest,
   transferResponse,
   type CertificateStatus,
   type PeerStatus,
+  type StatusRequest,
   type StatusResponse,
   type TransferLeadershipRequest,
   type TransferLeadershipResponse,
 } from '../wire/cluster.ts'
 import { detailFrom, type ErrorDetail } from '../wire/error-detail.ts'
 import { transferMethod } from '../wire/services.ts'
+import { ActivityRecorder } from './activity.ts'
 import type { Callers } from './callers.ts'
 import { ID, type LeaderMethod } from './routed-request.ts'
 import type { NodeConfig } from '../config/config.ts'
@@ -35,14 +38,46 @@ export interface NodeDescription {
   readonly certificates: () => readonly CertificateStatus[]
 }
 
-/** `Cluster.Status`: the status of this node and of its peers as it sees them. Never forwarded. */
-export function statusHandler(
+/** Reads the status of this node, and of its peers as it sees them. */
+export type ReadStatus = (request: StatusRequest) => Promise<StatusResponse>
+
+/** The consoles ask each second. They get sizes of files that are up to this old, in milliseconds. */
+const DISK_KEPT_MS = 5000
+
+/** The consoles wait this long for the disk, in milliseconds: a node whose disk hangs must still be seen. */
+const DISK_WAIT_MS = 100
+
+/** Two ways to read the status: `exact` looks at every file each time, `quick` only now and then. */
+export function statusReaders(
   replica: Replica,
   description: NodeDescription,
-): handleUnaryCall<object, StatusResponse> {
-  return (_call, callback) => {
-    void replica.diskStatus().then((disk) => callback(null, statusOf(replica.view(), disk, description)))
+  clock: Clock,
+): Readonly<Record<'exact' | 'quick', ReadStatus>> {
+  const activity = new ActivityRecorder(replica.store.meter, replica.logWrites.durations, clock)
+  void replica.stopped.then(() => activity.stop())
+  let disk: DiskStatus | undefined
+  let staleAt = -Infinity
+  const readDisk = async (): Promise<void> => {
+    staleAt = Infinity
+    disk = await replica.diskStatus()
+    staleAt = clock.now() + DISK_KEPT_MS
   }
+  const status = ({ activityMs }: StatusRequest): StatusResponse => ({
+    ...statusOf(replica.view(), disk, description),
+    activity: activity.recent(activityMs),
+  })
+  return {
+    exact: (request) => readDisk().then(() => status(request)),
+    async quick(request) {
+      if (clock.now() >= staleAt) await atMost(clock, DISK_WAIT_MS, readDisk())
+      return status(request)
+    },
+  }
+}
+
+/** `Cluster.Status`. Never forwarded. */
+export function statusHandler(read: ReadStatus): handleUnaryCall<StatusRequest, StatusResponse> {
+  return ({ request }, callback) => void read(request).then((status) => callback(null, status))
 }
 
 /** `Cluster.TransferLeadership`: the leader lets another node lead. */
@@ -81,7 +116,7 @@ function statusOf(
   view: ReplicaView,
   disk: DiskStatus | undefined,
   description: NodeDescription,
-): StatusResponse {
+): Omit<StatusResponse, 'activity'> {
   const { config, members, clusterId, clusterName, clientAddress, peerAddress, version, pid } = description
   return {
     id: view.id,

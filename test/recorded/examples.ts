@@ -226,6 +226,7 @@ const status: cluster.StatusResponse = {
   ...{ clusterTimeMs: 12, checkpointIndex: 13, compactedRevision: 14, disk, cache, fastWrites: null },
   featureLevel: 0,
   certificates: [],
+  activity: [],
   peers: [
     {
       ...{ id: 'n2', peerAddress: 'n2:8001', clientAddress: 'n2:7001', connected: true, refusal: 'no' },

@@ -1,9 +1,11 @@
 import type { Command } from 'commander'
 import type { ClusterStatus, NodeStatus } from '../../client/status.ts'
+import { conditionOf, CURES, formatBytes, summaryOf } from '../../overview.ts'
 import { accessAdvice } from '../access-advice.ts'
 import type { Invocation } from '../context.ts'
 import { ENDPOINTS_ADVICE, ExitCode } from '../failure.ts'
-import { type Cell, colours, type Colours, drawTable, UNPAINTED, wrap } from '../terminal.ts'
+import { type Column, columnsOf, healthCell, isNumeric, troubles } from '../node-table.ts'
+import { colours, type Colours, drawTable, UNPAINTED, wrap } from '../terminal.ts'
 import { printTable, withClient } from '../with-client.ts'
 
 /** A node that does not answer within this time counts as unreachable. */
@@ -32,7 +34,7 @@ export function addStatus(program: Command, invocation: Invocation): void {
         ...tables.map((columns) => tableOf(columns, paint)),
         ...lines([...troubles(status), ...expiring(status), ...strays(status)], 'bad'),
         ...lines([...cures(status), ...upgrade(status), ...fastWrites(status)], 'plain'),
-        ...lines([summary(status)], status.leader ? 'plain' : 'bad'),
+        ...lines([summaryOf(status)], status.leader ? 'plain' : 'bad'),
       ]
       await printTable(call, status, words.join('\n'))
       return status.leader ? ExitCode.Ok : ExitCode.Unavailable
@@ -40,30 +42,10 @@ export function addStatus(program: Command, invocation: Invocation): void {
   })
 }
 
-/** A column of a table, with a cell for each node. */
-interface Column {
-  readonly title: string
-  readonly cells: readonly Cell[]
-}
-
-/** The columns whose cells stand at the left. All others have numbers. */
-const TEXTS: ReadonlySet<string> = new Set(['', 'node', 'role', 'address', 'health', 'version', 'space'])
-
-/** Makes a column for each title. What a node has not told is a dash. */
-function columnsOf(
-  nodes: readonly NodeStatus[],
-  titles: Record<string, (node: NodeStatus) => Cell | number | null>,
-): Column[] {
-  return Object.entries(titles).map(([title, cellOf]) => ({
-    title,
-    cells: nodes.map(cellOf).map((cell) => (typeof cell === 'number' ? `${cell}` : (cell ?? '-'))),
-  }))
-}
-
 function tableOf(columns: readonly Column[], paint: Colours): string {
   const head = columns.map(({ title }) => title)
   const rows = columns[0]!.cells.map((_, row) => columns.map(({ cells }) => cells[row]!))
-  return drawTable(head, rows, paint, new Set(head.filter((title) => !TEXTS.has(title))))
+  return drawTable(head, rows, paint, new Set(head.filter(isNumeric)))
 }
 
 function fit(columns: readonly Column[], width: number): boolean {
@@ -82,7 +64,7 @@ function statusColumns(status: ClusterStatus, width: number): Column[] {
     last: ({ lastIndex }) => lastIndex,
     revision: ({ revision }) => revision,
     address: ({ clientAddress }) => clientAddress || null,
-    health: (node) => ({ text: conditionOf(node), colour: node.health === 'serving' ? 'good' : 'bad' }),
+    health: healthCell,
     version: ({ version }) => version,
   })
   const only = (titles: readonly string[]) => all.filter(({ title }) => titles.includes(title))
@@ -93,17 +75,8 @@ function statusColumns(status: ClusterStatus, width: number): Column[] {
   return only(shown)
 }
 
-type Condition = 'serving' | 'unreachable' | 'no leader' | 'disk low' | 'alarm'
-
-/** A node's health in a word or two. The node itself tells it in a sentence. */
-function conditionOf({ reachable, health }: NodeStatus): Condition {
-  if (!reachable) return 'unreachable'
-  if (health === 'serving') return health
-  if (health.startsWith('no leader')) return 'no leader'
-  return health.startsWith('low on disk') ? 'disk low' : 'alarm'
-}
-
 function diskColumns({ nodes }: ClusterStatus): Column[] {
+  const bytes = (count: number | undefined) => (count === undefined ? null : formatBytes(count))
   return columnsOf(nodes, {
     node: ({ id }) => id || '?',
     'log entries': ({ disk, firstIndex, lastIndex }) => disk && `${firstIndex}–${lastIndex}`,
@@ -134,35 +107,6 @@ function split([first, ...others]: readonly Column[], width: number): Column[][]
   }
   return tables
 }
-
-/** A size with three significant digits, in binary units. */
-function bytes(count: number | undefined): string | null {
-  if (count === undefined) return null
-  const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB']
-  let unit = 0
-  let value = count
-  while (value >= 999.5 && unit < units.length - 1) {
-    value /= 1024
-    unit++
-  }
-  return `${unit === 0 ? value : value.toPrecision(3)} ${units[unit]}`
-}
-
-/** Says of each node that does not serve why not. */
-function troubles({ nodes }: ClusterStatus): string[] {
-  return nodes
-    .filter(({ health }) => health !== 'serving')
-    .map(({ id, health }) => (id === '' ? health : `${id}: ${health}`))
-}
-
-const CURES: Readonly<Partial<Record<Condition, string>>> = Object.freeze({
-  unreachable:
-    'Look at the log of a node that does not answer, and start it again. If it is gone for good, replace it: see `balsa help members`.',
-  alarm:
-    'Write a backup, and keep the data directories of all nodes. `balsa recover --data DIR` checks that of a stopped node, and says what can be repaired.',
-  'disk low':
-    'Free space or enlarge the disk. `balsa status --disk` shows what takes it, and `balsa compact` deletes old history.',
-})
 
 /** What to do, once for all nodes with the same trouble. The summary has the cure for a missing leader. */
 function cures({ nodes }: ClusterStatus): Set<string> {
@@ -213,11 +157,4 @@ function fastWrites({ nodes }: ClusterStatus): string[] {
   const { held, refused, pending } = total
   if (held + refused === 0) return []
   return [`Fast writes, over all nodes: held ${held}, refused ${refused}, pending ${pending}.`]
-}
-
-function summary({ leader, term, nodes }: ClusterStatus): string {
-  const reachable = nodes.filter((node) => node.reachable).length
-  const count = `${reachable} of ${nodes.length} nodes answer`
-  if (leader) return `${leader} leads in term ${term}; ${count}.`
-  return `There is no leader; ${count}. A majority of the nodes must run and reach each other.`
 }

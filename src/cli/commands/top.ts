@@ -1,0 +1,168 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Command } from 'commander'
+import type { ClusterStatus, NodeStatus } from '../../client/status.ts'
+import { type Figure, figureOf, formatBytes, formatFigure, summaryOf } from '../../overview.ts'
+import { type CliContext, draw, type Invocation, print } from '../context.ts'
+import { ExitCode } from '../failure.ts'
+import { type Column, columnsOf, healthCell, isNumeric, troubles } from '../node-table.ts'
+import { stopSignal } from '../signals.ts'
+import { type Cell, colours, type Colours, wrap } from '../terminal.ts'
+import { withClient } from '../with-client.ts'
+
+const EVERY_MS = 1000
+
+/** Switches to the alternate screen, without a cursor and without line wrap; and back. */
+const ENTER = '\u001b[?1049h\u001b[?25l\u001b[?7l'
+const LEAVE = '\u001b[?7h\u001b[?25h\u001b[?1049l'
+
+/** The keys that end the command: q, ctrl-C and ctrl-D. */
+const QUIT_KEYS = ['q', '\u0003', '\u0004'] as const
+
+/** The plots remember this many seconds: enough for a wide terminal. */
+const KEPT = 300
+
+/** `balsa top`: shows the nodes and their load, renewed each second. */
+export function addTop(program: Command, invocation: Invocation): void {
+  const command = program
+    .command('top')
+    .description('show the nodes and their load, renewed each second; until q or ctrl-C')
+    .option('--once', 'print it once; exits with 3 if there is no leader')
+  command.action(async ({ once }: { once?: true }) => {
+    const { context } = invocation
+    const { stdout } = context
+    await withClient(command, invocation, async ({ client, options }) => {
+      const ended = new AbortController()
+      using stop = stopSignal(context.signals)
+      void stop.asked.then(() => ended.abort())
+      const isLive = stdout.isTTY === true && !options.json && !once && context.env.TERM !== 'dumb'
+      using screen = isLive ? openScreen(context, () => ended.abort()) : undefined
+      const paint = colours(context)
+      const history: ClusterStatus[] = []
+      while (!ended.signal.aborted && !stdout.destroyed) {
+        const next = performance.now() + EVERY_MS
+        const status = await client.status({ timeoutMs: options.isPatient ? options.timeoutMs : EVERY_MS })
+        if (history.push(status) > KEPT) history.shift()
+        const width = stdout.columns || (isLive ? 80 : Infinity)
+        const lines = overview(status, width, paint)
+        if (screen) await screen.show([...lines, '', ...plots(history, width, paint), '', 'Press q to quit.'])
+        else if (options.json) await print(stdout, `${JSON.stringify(status)}\n`)
+        else await (stdout.isTTY ? draw : print)(stdout, `${lines.join('\n')}\n${once ? '' : '\n'}`)
+        if (once) return status.leader ? ExitCode.Ok : ExitCode.Unavailable
+        await sleep(Math.max(0, next - performance.now()), undefined, { signal: ended.signal }).catch(
+          () => {},
+        )
+      }
+      return ExitCode.Ok
+    })
+  })
+}
+
+/** Takes over the terminal, and leaves it as it was when disposed. */
+function openScreen({ stdin, stdout }: CliContext, quit: () => void) {
+  const pressed = (keys: Buffer): void => {
+    if (QUIT_KEYS.some((key) => keys.includes(key))) quit()
+  }
+  stdin.setRawMode?.(true)
+  if (stdin.isTTY) stdin.on('data', pressed)
+  stdout.write(ENTER)
+  return {
+    /** Overwrites line by line: clearing the screen first would flicker. */
+    show(lines: readonly string[]): Promise<void> {
+      const rows = lines.slice(0, stdout.rows || undefined).map((line) => `\u001b[K${line}`)
+      return draw(stdout, `\u001b[H${rows.join('\n')}\u001b[J`)
+    },
+    [Symbol.dispose](): void {
+      stdout.write(LEAVE)
+      stdin.off('data', pressed).pause()
+      stdin.setRawMode?.(false)
+    },
+  }
+}
+
+function overview(status: ClusterStatus, width: number, paint: Colours): string[] {
+  const lines = (note: string, colour: keyof Colours) =>
+    wrap(paint.plain(note), width).map((line) => paint[colour](line))
+  return [
+    ...lines(summaryOf(status), status.leader ? 'strong' : 'bad'),
+    '',
+    ...rowsOf(fitting(columns(status), width), paint),
+    ...troubles(status).flatMap((note) => lines(note, 'bad')),
+  ]
+}
+
+/** The columns, the most useful first. */
+function columns({ nodes }: ClusterStatus): Column[] {
+  const figure = (name: Figure) => (node: NodeStatus) => formatFigure(name, figureOf(node.activity, name))
+  return columnsOf(nodes, {
+    node: ({ id }) => id || '?',
+    role: ({ role }) => role,
+    health: healthCell,
+    lag: ({ lag }) => lag ?? null,
+    'reads/s': figure('readsPerSecond'),
+    'writes/s': figure('writesPerSecond'),
+    p99: figure('requestP99Micros'),
+    cpu: figure('millicores'),
+    memory: figure('memoryBytes'),
+    disk: ({ disk }) => disk && formatBytes(disk.logBytes + disk.stateBytes),
+    free: ({ disk }) => disk && formatBytes(disk.freeBytes),
+    'failed/s': figure('failuresPerSecond'),
+    'sync p99': figure('syncP99Micros'),
+    applied: ({ lastApplied }) => lastApplied,
+    revision: ({ revision }) => revision,
+  })
+}
+
+const GAP = '  '
+
+function widthOf({ title, cells }: Column): number {
+  return Math.max(title.length, ...cells.map((cell) => (typeof cell === 'string' ? cell : cell.text).length))
+}
+
+function fitting(all: readonly Column[], width: number): Column[] {
+  let used = -GAP.length
+  return all.filter((column, i) => (used += GAP.length + widthOf(column)) <= width || i === 0)
+}
+
+/** Draws a table without borders, which would take the room of two columns. */
+function rowsOf(shown: readonly Column[], paint: Colours): string[] {
+  const painted = shown.map((column) => {
+    const cells: Cell[] = [{ text: column.title, colour: 'strong' }, ...column.cells]
+    return cells.map((cell) => {
+      const { text, colour } = typeof cell === 'string' ? ({ text: cell, colour: 'plain' } as const) : cell
+      return paint[colour](text[isNumeric(column.title) ? 'padStart' : 'padEnd'](widthOf(column)))
+    })
+  })
+  return painted[0]!.map((_, row) => painted.map((cells) => cells[row]).join(GAP))
+}
+
+const PLOTTED = [
+  ['reads/s', 'readsPerSecond'],
+  ['writes/s', 'writesPerSecond'],
+  ['p50', 'requestP50Micros'],
+  ['p99', 'requestP99Micros'],
+  ['sync p99', 'syncP99Micros'],
+] as const
+
+const BARS = '▁▂▃▄▅▆▇█'
+
+/** The characters that a plot needs for its title, its value and its peak. */
+const LABELS_WIDTH = 34
+
+/** Draws the load of whichever node led, with a character for each second. */
+function plots(history: readonly ClusterStatus[], width: number, paint: Colours): string[] {
+  const leaders = history
+    .slice(-Math.max(1, width - LABELS_WIDTH))
+    .map(({ nodes, leader }) => nodes.find(({ id }) => id === leader))
+  const lines = PLOTTED.map(([title, figure]) => {
+    const values = leaders.map((node) => figureOf(node?.activity, figure))
+    const peak = Math.max(...values.map((value) => value ?? 0))
+    const bars = values.map((value) =>
+      value === undefined ? ' ' : BARS[Math.ceil((value / (peak || 1)) * (BARS.length - 1))],
+    )
+    const numbers = [values.at(-1), peak || undefined].map((value) =>
+      formatFigure(figure, value).padStart(10),
+    )
+    return `${title.padEnd(10)}${numbers.join('')}${GAP}${bars.join('')}`
+  })
+  return [paint.strong(`the leader${'now'.padStart(10)}${'peak'.padStart(10)}`), ...lines]
+}

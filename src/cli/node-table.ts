@@ -1,0 +1,40 @@
+import type { ClusterStatus, NodeStatus } from '../client/status.ts'
+import { conditionOf } from '../overview.ts'
+import type { Cell } from './terminal.ts'
+
+/** A column of a table, with a cell for each node. */
+export interface Column {
+  readonly title: string
+  readonly cells: readonly Cell[]
+}
+
+/** The columns whose cells stand at the left. All others have numbers. */
+const TEXTS: ReadonlySet<string> = new Set(['', 'node', 'role', 'address', 'health', 'version', 'space'])
+
+/** Makes a column for each title. What a node has not told is a dash. */
+export function columnsOf(
+  nodes: readonly NodeStatus[],
+  titles: Record<string, (node: NodeStatus) => Cell | number | null>,
+): Column[] {
+  return Object.entries(titles).map(([title, cellOf]) => ({
+    title,
+    cells: nodes.map(cellOf).map((cell) => (typeof cell === 'number' ? `${cell}` : (cell ?? '-'))),
+  }))
+}
+
+/** True if the cells of this column stand at the right. */
+export function isNumeric(title: string): boolean {
+  return !TEXTS.has(title)
+}
+
+/** A node's health in a word or two, and in colour. */
+export function healthCell(node: NodeStatus): Cell {
+  return { text: conditionOf(node), colour: node.health === 'serving' ? 'good' : 'bad' }
+}
+
+/** Says of each node that does not serve why not. */
+export function troubles({ nodes }: ClusterStatus): string[] {
+  return nodes
+    .filter(({ health }) => health !== 'serving')
+    .map(({ id, health }) => (id === '' ? health : `${id}: ${health}`))
+}
