@@ -1,5 +1,6 @@
 // The requests and answers of the console. The browser imports this file, too, so it has only types.
 import type { ErrorCode, ErrorReason } from '../errors.ts'
+import type { ClusterOverview, ClusterRequest } from './cluster/messages.ts'
 import type { KeysApi } from './keys/types.ts'
 import type { NodeAction, RaftAnswer } from './raft/types.ts'
 
@@ -7,6 +8,7 @@ import type { NodeAction, RaftAnswer } from './raft/types.ts'
 export interface Api extends KeysApi {
   session(request: object): Session
   login(request: { readonly user: string; readonly password: string }): { readonly token: string }
+  cluster(request: ClusterRequest): ClusterOverview
   raft(request: object): RaftAnswer
   /** If the node is going to end itself, `moveTo` is the address of another one. */
   controlNode(request: { readonly id: string; readonly action: NodeAction }): { readonly moveTo?: string }

@@ -2,7 +2,7 @@ import type { Clock } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { Callers } from '../services/callers.ts'
-import type { NodeDescription } from '../services/cluster-service.ts'
+import type { NodeDescription, ReadStatus } from '../services/cluster-service.ts'
 import type { Forwarder } from '../services/forwarder.ts'
 import type { Caller, Ways } from '../services/routed-request.ts'
 import type { AnswerOf, Api, RequestOf } from './api.ts'
@@ -13,6 +13,7 @@ import type { ControlNode } from './raft/types.ts'
 export interface ConsoleParts {
   readonly config: NodeConfig
   readonly description: NodeDescription
+  readonly readStatus: ReadStatus
   readonly replica: Replica
   readonly core: Pick<RecordingNode, 'report' | 'now'>
   /** Undefined unless the node belongs to a local cluster. */

@@ -1,3 +1,4 @@
+import { clusterMethods } from './cluster/methods.ts'
 import { browsingMethods } from './keys/browsing.ts'
 import { changingMethods } from './keys/changing.ts'
 import type { ConsoleParts, Methods } from './method.ts'
@@ -8,6 +9,7 @@ import { sessionMethods } from './session.ts'
 export function consoleMethods(parts: ConsoleParts): Methods {
   return {
     ...sessionMethods(parts),
+    ...clusterMethods(parts),
     ...browsingMethods(parts),
     ...changingMethods(parts),
     ...raftMethods(parts),

@@ -136,6 +136,7 @@ export function addServices(parts: ServicesParts): {
     controlNode: parts.controlNode,
     config,
     description,
+    readStatus: status.quick,
     replica,
     ways,
     callers,

@@ -1,4 +1,5 @@
 import type { ComponentType } from 'preact'
+import { ClusterPage } from './cluster/page.tsx'
 import { KeysPage } from './keys/page.tsx'
 import { RaftPage } from './raft/page.tsx'
 import type { PageProps } from './route.ts'
@@ -15,6 +16,7 @@ export interface Page {
 
 /** The pages in the order of the navigation. The console opens with the first. */
 export const PAGES: readonly Page[] = [
+  { name: 'cluster', title: 'Cluster', key: 'c', View: ClusterPage },
   { name: 'keys', title: 'Keys', key: 'k', View: KeysPage },
   { name: 'raft', title: 'Raft', key: 'r', View: RaftPage },
 ]

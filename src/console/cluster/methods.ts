@@ -1,0 +1,29 @@
+import { InvalidArgumentError } from '../../errors.ts'
+import { statusMethod } from '../../wire/services.ts'
+import type { ConsoleParts, Methods } from '../method.ts'
+import { ClusterSurvey } from './survey.ts'
+
+/** Returns the method of the page Cluster. Like `balsa status`, it needs no rights to any key. */
+export function clusterMethods({
+  config,
+  description,
+  replica,
+  forwarder,
+  readStatus,
+  clock,
+}: ConsoleParts): Methods<'cluster'> {
+  const survey = new ClusterSurvey({
+    clock,
+    view: () => replica.view(),
+    learners: () => description.members.configuration.learners,
+    ask: (id, request, timeoutMs) =>
+      id === config.id ? readStatus(request) : forwarder.ask(statusMethod, request, id, timeoutMs),
+  })
+  return {
+    cluster({ sinceMs = Infinity }) {
+      if (typeof sinceMs !== 'number' || sinceMs < 0)
+        throw new InvalidArgumentError('sinceMs must be a number of milliseconds, 0 or more')
+      return survey.overview(sinceMs)
+    },
+  }
+}

@@ -1,0 +1,152 @@
+import { atMost, type Clock } from '../../clock.ts'
+import { ACTIVITY_KEPT_MS, lagOf, leaderOf } from '../../overview.ts'
+import { status as grpcStatus } from '../../rpc/status.ts'
+import type { PeerStatus, StatusRequest, StatusResponse } from '../../wire/cluster.ts'
+import {
+  type ClusterOverview,
+  type NodeDetails,
+  type NodeOverview,
+  type Sample,
+  withActivity,
+} from './messages.ts'
+
+/** Each node is asked once in this time, in milliseconds, unless the leader or a connection changes. */
+const FRESH_MS = 1000
+
+/** A node that does not answer in this time counts as unreachable, in milliseconds. */
+const ANSWER_MS = 1000
+
+/** A page waits this long for the nodes, in milliseconds. Later answers are there for its next request. */
+const WAIT_MS = 150
+
+type Peer = Pick<PeerStatus, 'id' | 'clientAddress' | 'connected' | 'refusal'>
+
+/** The sources of a survey. */
+export interface SurveyParts {
+  readonly clock: Clock
+  /** Returns what this node knows without asking. */
+  readonly view: () => {
+    readonly id: string
+    readonly term: number
+    readonly leader: string | undefined
+    readonly peers: readonly Peer[]
+  }
+  readonly learners: () => readonly string[]
+  /** Asks a node, which may be this one. Rejects with an error that has a `code` of gRPC. */
+  readonly ask: (id: string, request: StatusRequest, timeoutMs: number) => Promise<StatusResponse>
+}
+
+/** The last that was heard of a node. */
+interface Report {
+  status?: StatusResponse | undefined
+  failure?: 'late' | 'refused' | undefined
+  isAsked: boolean
+  samples: readonly Sample[]
+}
+
+/** Gathers the status of all nodes, once for all open pages. It has no timer: while nobody looks, nobody is asked. */
+export class ClusterSurvey {
+  readonly #parts: SurveyParts
+  #reports = new Map<string, Report>()
+  #round = { at: -Infinity, situation: '', done: Promise.resolve() }
+
+  constructor(parts: SurveyParts) {
+    this.#parts = parts
+  }
+
+  /** Returns the cluster, with the activity that has arrived in the last `sinceMs`. */
+  async overview(sinceMs: number): Promise<ClusterOverview> {
+    const { clock } = this.#parts
+    // The connections are looked at each time: that of a process that dies breaks at once.
+    const { id: self, peers, ...own } = this.#parts.view()
+    const members = [{ id: self, clientAddress: '', connected: true, refusal: '' }, ...peers]
+    const situation = JSON.stringify([own.term, own.leader, members])
+    if (situation !== this.#round.situation || clock.now() - this.#round.at >= FRESH_MS)
+      this.#round = { at: clock.now(), situation, done: atMost(clock, WAIT_MS, this.#askAll(members)) }
+    const reports = this.#reports
+    await this.#round.done
+
+    const answers = members.flatMap(({ id, connected }) => (connected && reports.get(id)!.status) || [])
+    const term = Math.max(own.term, ...answers.map((answer) => answer.term))
+    const leader = leaderOf(answers, term)
+    const answerOf = (id: string | null) => answers.find((answer) => answer.id === id)
+    const now = clock.now()
+    const nodes = members.map((member): NodeOverview => {
+      const { id } = member
+      const { samples, failure } = reports.get(id)!
+      const status = answerOf(id)
+      const known = samples.findLastIndex(({ at, ageMs }) => at + ageMs < now - sinceMs)
+      return {
+        id,
+        clientAddress: status?.clientAddress ?? member.clientAddress,
+        isLearner: this.#parts.learners().includes(id),
+        ...(status ? { reachable: true, health: status.health } : silenceOf(member, failure, self)),
+        lag: lagOf(id, answerOf(leader)),
+        details: status && detailsOf(status),
+        activity: samples
+          .slice(known + 1)
+          .map(({ at, ...rest }) => ({ ...rest, ageMs: Math.round(now - at) })),
+      }
+    })
+    return { self, leader, term, nodes: nodes.sort((one, other) => (one.id < other.id ? -1 : 1)) }
+  }
+
+  async #askAll(members: readonly Peer[]): Promise<void> {
+    this.#reports = new Map(
+      members.map(({ id }) => [id, this.#reports.get(id) ?? { isAsked: false, samples: [] }]),
+    )
+    await Promise.all(members.map((member) => this.#ask(member, this.#reports.get(member.id)!)))
+  }
+
+  async #ask({ id, connected }: Peer, report: Report): Promise<void> {
+    if (!connected) report.status = report.failure = undefined
+    if (!connected || report.isAsked) return
+    const { clock, ask } = this.#parts
+    const missingMs = clock.now() - (report.samples.at(-1)?.at ?? -Infinity)
+    report.isAsked = true
+    try {
+      report.status = await ask(
+        id,
+        { activityMs: Math.round(Math.min(missingMs, ACTIVITY_KEPT_MS)) },
+        ANSWER_MS,
+      )
+      report.samples = withActivity(report.samples, report.status.activity, clock.now())
+    } catch (error) {
+      report.status = undefined
+      report.failure = (error as { code?: number }).code === grpcStatus.DEADLINE_EXCEEDED ? 'late' : 'refused'
+    }
+    report.isAsked = false
+  }
+}
+
+/** Explains why a node has not told its status. */
+function silenceOf(
+  { connected, refusal }: Peer,
+  failure: Report['failure'],
+  self: string,
+): Pick<NodeOverview, 'reachable' | 'health'> {
+  if (!connected)
+    return { reachable: false, health: `unreachable: ${refusal || `${self} has no connection to it`}` }
+  if (failure === 'late')
+    return { reachable: false, health: `unreachable: it did not answer ${self} in time` }
+  const why = failure ? 'does not tell its status; it may run an older version' : 'has not answered yet'
+  return { reachable: true, health: `connected, but ${why}` }
+}
+
+function detailsOf({
+  role,
+  version,
+  lastApplied,
+  revision,
+  disk,
+  certificates,
+}: StatusResponse): NodeDetails {
+  return {
+    role,
+    version,
+    lastApplied,
+    revision,
+    disk,
+    warnings: certificates.flatMap(({ warning }) => warning || []),
+  }
+}

@@ -1,0 +1,141 @@
+import { useState } from 'preact/hooks'
+import { ACTIVITY_KEPT_MS, type Figure, figureOf, formatFigure } from '../../../overview.ts'
+import type { Sample } from '../../cluster/messages.ts'
+import type { Seen } from './use-cluster.ts'
+
+const TITLES: Readonly<Record<Figure, string>> = Object.freeze({
+  readsPerSecond: 'Reads a second',
+  writesPerSecond: 'Writes a second',
+  requestP50Micros: 'Request latency, median',
+  requestP99Micros: 'Request latency, p99',
+  failuresPerSecond: 'Failures a second',
+  syncP99Micros: 'Log sync, p99',
+  millicores: 'Processor',
+  memoryBytes: 'Memory',
+})
+
+const MINUTE_MS = 60_000
+
+/** A line breaks where a node has no sample for this long, in milliseconds. */
+const GAP_MS = 3500
+
+/** The number of line styles in cluster.css. */
+const STYLES = 7
+
+/** Plots each figure with a line for each node. Pointing at a moment shows its values in all plots. */
+export function Plots({ seen }: { readonly seen: Seen }) {
+  // The plots of a new cluster would be nearly empty over five minutes.
+  const [spanMs, setSpanMs] = useState(() =>
+    [...seen.samples.values()].some(([first]) => first && seen.at - first.at > 2 * MINUTE_MS)
+      ? ACTIVITY_KEPT_MS
+      : MINUTE_MS,
+  )
+  const [pointedAgeMs, point] = useState<number>()
+  return (
+    <>
+      <div class="cluster-activity">
+        <h2>Activity</h2>
+        {pointedAgeMs !== undefined && (
+          <span class="muted">at {new Date(seen.at - pointedAgeMs).toLocaleTimeString()}</span>
+        )}
+        <select
+          aria-label="Time span"
+          value={spanMs}
+          onChange={(event) => setSpanMs(Number(event.currentTarget.value))}
+        >
+          <option value={MINUTE_MS}>Last minute</option>
+          <option value={ACTIVITY_KEPT_MS}>Last 5 minutes</option>
+        </select>
+      </div>
+      <div class="cluster-plots">
+        {(Object.keys(TITLES) as Figure[]).map((figure) => (
+          <Plot {...{ figure, seen, spanMs, pointedAgeMs, point }} />
+        ))}
+      </div>
+    </>
+  )
+}
+
+/** Shows the style of a node's lines. */
+export function Swatch({ index }: { readonly index: number }) {
+  return (
+    <svg class="cluster-swatch" aria-hidden="true">
+      <path class={lineClass(index)} d="M1 4h14" />
+    </svg>
+  )
+}
+
+function lineClass(index: number): string {
+  return `cluster-line style-${index % STYLES}`
+}
+
+interface PlotProps {
+  readonly figure: Figure
+  readonly seen: Seen
+  readonly spanMs: number
+  readonly pointedAgeMs: number | undefined
+  readonly point: (ageMs: number | undefined) => void
+}
+
+function Plot({ figure, seen, spanMs, pointedAgeMs, point }: PlotProps) {
+  const series = [...seen.samples].map(([id, all]) => ({
+    id,
+    samples: all.filter((sample) => sample.at >= seen.at - spanMs && figureOf(sample, figure) !== undefined),
+  }))
+  const values = series.flatMap(({ samples }) => samples.map((sample) => sample[figure]))
+  const peak = values.length === 0 ? undefined : Math.max(...values)
+  const top = peak === undefined ? undefined : axisEnd(peak, figure)
+  const x = (at: number) => (100 - (100 * (seen.at - at)) / spanMs).toFixed(2)
+  const step = (sample: Sample, i: number, all: readonly Sample[]): string => {
+    const place = `${x(sample.at)} ${(100 - (100 * sample[figure]) / top!).toFixed(1)}`
+    return i > 0 && sample.at - all[i - 1]!.at < GAP_MS ? `L${place}` : `M${place}h0`
+  }
+  const shownAt = seen.at - (pointedAgeMs ?? 0)
+  const shown = (samples: readonly Sample[]) =>
+    samples.findLast(({ at }) => at <= shownAt && shownAt - at < GAP_MS)
+  return (
+    <div class="card cluster-plot">
+      <h3>{TITLES[figure]}</h3>
+      <div class="cluster-axis">{top === undefined ? 'Nothing was timed' : formatFigure(figure, top)}</div>
+      <svg
+        viewBox="0 0 100 100"
+        preserveAspectRatio="none"
+        role="img"
+        aria-label={`${TITLES[figure]}: ${peak === undefined ? 'no data' : `at most ${formatFigure(figure, peak)}`}`}
+        onPointerMove={({ clientX, currentTarget }) => {
+          const { right, width } = currentTarget.getBoundingClientRect()
+          point(((right - clientX) / width) * spanMs)
+        }}
+        onPointerLeave={() => point(undefined)}
+      >
+        <path class="cluster-grid" d="M0 0h100M0 50h100M0 100h100" />
+        {series.map(({ samples }, index) => (
+          <path class={lineClass(index)} d={samples.map(step).join('')} />
+        ))}
+        {pointedAgeMs !== undefined && <path class="cluster-pointer" d={`M${x(shownAt)} 0v100`} />}
+      </svg>
+      <div class="cluster-axis" aria-hidden="true">
+        <span>{spanMs / MINUTE_MS} min ago</span>
+        <span>now</span>
+      </div>
+      <ul>
+        {series.map(({ id, samples }, index) => (
+          <li>
+            <span class="muted">
+              <Swatch index={index} /> {id}
+            </span>{' '}
+            {formatFigure(figure, shown(samples)?.[figure])}
+          </li>
+        ))}
+      </ul>
+    </div>
+  )
+}
+
+/** Rounds up to a number that reads well on an axis. */
+function axisEnd(peak: number, figure: Figure): number {
+  const least = Math.max(peak, 10)
+  if (figure === 'memoryBytes') return 2 ** Math.ceil(Math.log2(least))
+  const power = 10 ** Math.floor(Math.log10(least))
+  return power * [1, 2, 3, 5, 10].find((factor) => factor * power >= least)!
+}

@@ -1,0 +1,54 @@
+import { useEffect, useState } from 'preact/hooks'
+import { type ClusterOverview, type Sample, withActivity } from '../../cluster/messages.ts'
+import { call, type CallError, pause } from '../calls.ts'
+
+/** The pause between two requests, in milliseconds: short enough to see a dead node within a second. */
+const POLL_MS = 700
+
+/** The serving node counts as lost if it does not answer in this time, in milliseconds. */
+const LOST_MS = 3000
+
+/** Requests overlap by this many milliseconds, so that a slow network leaves no gap in the plots. */
+const OVERLAP_MS = 300
+
+/** The last answer, with the activity of all answers so far. */
+export interface Seen extends ClusterOverview {
+  /** In milliseconds since 1970. */
+  readonly at: number
+  readonly samples: ReadonlyMap<string, readonly Sample[]>
+}
+
+/** Follows the cluster. After the first answer, it asks only for new activity. */
+export function useCluster(): { readonly seen?: Seen; readonly error?: CallError } {
+  const [state, setState] = useState<ReturnType<typeof useCluster>>({})
+  useEffect(() => {
+    let isOpen = true
+    const poll = async (): Promise<void> => {
+      let seen: Seen | undefined
+      while (isOpen) {
+        // The clock was set back.
+        if (seen && seen.at > Date.now()) seen = undefined
+        try {
+          const answer = await (seen
+            ? call('cluster', { sinceMs: Date.now() - seen.at + OVERLAP_MS }, AbortSignal.timeout(LOST_MS))
+            : call('cluster', {}))
+          seen = withAnswer(seen, answer, Date.now())
+          setState({ seen })
+        } catch (error) {
+          setState((before) => ({ ...before, error: error as CallError }))
+        }
+        await pause(POLL_MS)
+      }
+    }
+    void poll()
+    return () => (isOpen = false)
+  }, [])
+  return state
+}
+
+function withAnswer(seen: Seen | undefined, answer: ClusterOverview, at: number): Seen {
+  const samples = new Map(
+    answer.nodes.map(({ id, activity }) => [id, withActivity(seen?.samples.get(id) ?? [], activity, at)]),
+  )
+  return { ...answer, at, samples }
+}
