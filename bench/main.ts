@@ -29,6 +29,7 @@ interface Options extends MeasureOptions {
   readonly plot?: string
   readonly availability?: boolean
   readonly startUp?: boolean
+  readonly console?: boolean
   readonly backup?: boolean
   readonly watchers?: number
   readonly leases?: number
@@ -101,6 +102,10 @@ const program = new Command('bench')
   .option('--watchers <n>', 'so many watchers of what is put, instead of load', wholeNumber)
   .option('--leases <n>', 'so many leases that one client keeps alive, instead of load', wholeNumber)
   .option('--backup', 'backup, verification and restore of --keys keys, instead of load')
+  .option(
+    '--console',
+    'the cost of ten tabs of the console, and how soon it shows a dead node, instead of load',
+  )
   .action(bench)
 
 await program.parseAsync()
@@ -115,6 +120,8 @@ async function bench(options: Options): Promise<void> {
     return printFigures(options, await measureLeases({ leases: options.leases }, say))
   if (options.backup) return printFigures(options, await measureBackup(figures, say))
   if (options.snapshot) return printFigures(options, await measureSnapshot(figures, say))
+  if (options.console)
+    return printFigures(options, await (await import('./console.ts')).measureConsole(options))
   if (options.tls) return tls(options)
   if (options.endpoints !== undefined) return load(options, { endpoints: options.endpoints, nodes: [] })
   await using cluster = await startCluster(options)

@@ -11,7 +11,7 @@ const activity = {
 const serving = { reachable: true, health: 'serving', disk: null, lastApplied: 9, revision: 7 }
 const nodes: Partial<NodeStatus>[] = [
   { ...serving, id: 'n1', role: 'leader', activity },
-  { ...serving, id: 'old', role: 'follower', lag: 2 },
+  { ...serving, id: 'old', clientAddress: 'old:1', role: 'follower', lag: 2 },
   { id: 'n3', reachable: false, health: 'unreachable: \u001b[2J', disk: null },
 ]
 const status = { leader: 'n1', term: 4, nodes } as ClusterStatus
@@ -29,6 +29,18 @@ describe('balsa top', () => {
   it('exits with 3 if it looks once and finds no leader', async () => {
     const world = fakeWorld({ methods: { status: () => Promise.resolve({ ...status, leader: null }) } })
     assert.equal(await world.run('top', '--once'), 3)
+  })
+
+  it('goes on with the other members when its endpoint dies', async () => {
+    const nobody = { ...status, nodes: status.nodes.slice(2) }
+    const answer = (): ClusterStatus => (world.stdout.text === '' || world.open > 1 ? status : nobody)
+    const world = fakeWorld({ methods: { status: () => Promise.resolve(answer()) } })
+    const exitCode = world.run('top', '--json')
+    await world.stdout.waitFor(/\n.*\n/)
+    world.signals.emit('SIGINT')
+    assert.equal(await exitCode, 0)
+    assert.equal(world.stdout.text.split('\n')[1], JSON.stringify(status))
+    assert.deepEqual([world.connections[1]?.endpoints, world.open], [['old:1'], 0])
   })
 
   for (const end of ['q', '\u0003', 'SIGTERM'])

@@ -7,7 +7,7 @@ import { ExitCode } from '../failure.ts'
 import { type Column, columnsOf, healthCell, isNumeric, troubles } from '../node-table.ts'
 import { stopSignal } from '../signals.ts'
 import { type Cell, colours, type Colours, wrap } from '../terminal.ts'
-import { withClient } from '../with-client.ts'
+import { type Call, withClient } from '../with-client.ts'
 
 const EVERY_MS = 1000
 
@@ -30,7 +30,9 @@ export function addTop(program: Command, invocation: Invocation): void {
   command.action(async ({ once }: { once?: true }) => {
     const { context } = invocation
     const { stdout } = context
-    await withClient(command, invocation, async ({ client, options }) => {
+    await withClient(command, invocation, async (call) => {
+      const { options } = call
+      const look = observer(call)
       const ended = new AbortController()
       using stop = stopSignal(context.signals)
       void stop.asked.then(() => ended.abort())
@@ -40,7 +42,7 @@ export function addTop(program: Command, invocation: Invocation): void {
       const history: ClusterStatus[] = []
       while (!ended.signal.aborted && !stdout.destroyed) {
         const next = performance.now() + EVERY_MS
-        const status = await client.status({ timeoutMs: options.isPatient ? options.timeoutMs : EVERY_MS })
+        const status = await look()
         if (history.push(status) > KEPT) history.shift()
         const width = stdout.columns || (isLive ? 80 : Infinity)
         const lines = overview(status, width, paint)
@@ -55,6 +57,23 @@ export function addTop(program: Command, invocation: Invocation): void {
       return ExitCode.Ok
     })
   })
+}
+
+/** Returns a function that asks for the status. If all endpoints die, it asks the other members that they have named. */
+function observer({ client, options, invocation }: Call): () => Promise<ClusterStatus> {
+  const { tls, login, isPatient } = options
+  const timeoutMs = isPatient ? options.timeoutMs : EVERY_MS
+  let members: string[] = []
+  return async () => {
+    const status = await client.status({ timeoutMs })
+    if (status.nodes.some(({ reachable }) => reachable)) {
+      members = status.nodes.flatMap(({ clientAddress }) => clientAddress || [])
+      return status
+    }
+    if (members.every((address) => options.endpoints.includes(address))) return status
+    await using others = await invocation.context.connect({ endpoints: members, timeoutMs, tls, login })
+    return await others.status({ timeoutMs })
+  }
 }
 
 /** Takes over the terminal, and leaves it as it was when disposed. */

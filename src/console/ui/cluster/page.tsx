@@ -54,7 +54,8 @@ function Lost({ seen: { self, nodes, at } }: { readonly seen: Seen }) {
   return (
     <p class="notice bad cluster-lost" role="alert">
       <strong>{self}, which serves this page, does not answer.</strong> Below is what it saw at{' '}
-      {new Date(at).toLocaleTimeString()}.{others.length > 0 && ' Open the console of another node:'}
+      {new Date(at).toLocaleTimeString()}. Reconnecting…
+      {others.length > 0 && ' Or open the console of another node:'}
       {others.map(({ id, clientAddress }) => (
         <a href={`${location.protocol}//${clientAddress}/console`}>{id}</a>
       ))}

@@ -1,0 +1,57 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Page } from 'playwright-core'
+import { BalsaClient } from '../src/index.ts'
+import { launchBrowser, openConsole } from '../test/support/browser.ts'
+import { type LocalNode, startLocalCluster } from './local-cluster.ts'
+import { usageOf } from './processes.ts'
+
+const TABS = 10
+
+/** Each measurement of processor time lasts this long, after half as long for the node to settle. */
+const MEASURE_MS = 30_000
+
+/** Measures what visible tabs of the page Cluster cost the leader that serves them, and how soon they show a killed node. */
+export async function measureConsole({
+  basePort,
+}: {
+  readonly basePort: number
+}): Promise<Record<string, string>> {
+  await using cluster = await startLocalCluster(3, { basePort })
+  await using client = new BalsaClient({ endpoints: cluster.endpoints })
+  await using browser = await launchBrowser()
+  const { leader: leaderId, term } = await client.status()
+  const leader = cluster.nodes.find(({ id }) => id === leaderId)!
+  const idle = await percentOfCore(leader)
+  const pages: Page[] = []
+  while (pages.length < TABS) pages.push((await openConsole(browser, leader.clientAddress, 'cluster')).page)
+  const watched = await percentOfCore(leader)
+  if ((await client.status()).term !== term) throw new Error('the leader has changed: measure again')
+  const follower = cluster.nodes.find((node) => node !== leader)!
+  return {
+    'leader without tabs, % of a core': idle.toFixed(2),
+    [`leader with ${TABS} tabs, % of a core`]: watched.toFixed(2),
+    'killed follower shown after, ms': await timesToShow(pages, follower, '.cluster-node.bad'),
+    'killed serving node shown after, ms': await timesToShow(pages, leader, '.cluster-lost'),
+  }
+}
+
+async function percentOfCore({ pid }: LocalNode): Promise<number> {
+  await sleep(MEASURE_MS / 2)
+  const before = usageOf(pid)
+  if (before === undefined) throw new Error('processor time is read from /proc, which needs Linux')
+  await sleep(MEASURE_MS)
+  return (100 * (usageOf(pid)!.cpuMs - before.cpuMs)) / MEASURE_MS
+}
+
+/** Kills a node, and returns the times of the first and the last tab. Each notes its own, because asking it takes a while. */
+async function timesToShow(pages: readonly Page[], { pid }: LocalNode, selector: string): Promise<string> {
+  const observe = `void (window.shownAt = new Promise((resolve) => {
+    const look = () => document.querySelector('${selector}') && resolve(Date.now())
+    new MutationObserver(look).observe(document.body, { subtree: true, childList: true })
+  }))`
+  await Promise.all(pages.map((page) => page.evaluate(observe)))
+  const killedAt = Date.now()
+  process.kill(pid, 'SIGKILL')
+  const times = await Promise.all(pages.map((page) => page.evaluate<number>('shownAt')))
+  return `${Math.min(...times) - killedAt} to ${Math.max(...times) - killedAt}`
+}

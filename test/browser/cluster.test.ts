@@ -1,0 +1,55 @@
+import assert from 'node:assert/strict'
+import { after, before, describe, it } from 'node:test'
+import type { Browser, Page } from 'playwright-core'
+import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
+import { TestCluster } from '../support/cluster.ts'
+
+function shows(page: Page, id: string, text: string | RegExp): Promise<void> {
+  return page
+    .getByRole('region', { name: `Node ${id}` })
+    .getByText(text, { exact: true })
+    .waitFor()
+}
+
+describe('the page Cluster', { skip: NO_BROWSER }, () => {
+  let browser: Browser
+  let cluster: TestCluster
+  before(async () => {
+    browser = await launchBrowser()
+    cluster = await TestCluster.start()
+  })
+  after(() => Promise.all([browser.close(), cluster[Symbol.asyncDispose]()]))
+
+  it('plots the load, and follows a leader that is killed and comes back', async () => {
+    const leader = await cluster.leader()
+    await using tab = await openConsole(browser, cluster.othersThan(leader.id)[0]!.clientAddress, 'cluster')
+    const { page } = tab
+    await page.getByText('3 of 3 nodes answer').waitFor()
+
+    await leader.kill()
+    await shows(page, leader.id, 'unreachable')
+    await page.getByText(new RegExp(`^(?!${leader.id})n\\d leads in term \\d+; 2 of 3`)).waitFor()
+    const client = cluster.client()
+    await Promise.all(Array.from({ length: 50 }, (_, i) => client.put(`key${i}`, 'value')))
+    await shows(page, leader.id, /^[1-9]\d* entr/)
+    await page.getByRole('img', { name: /^Writes a second: at most [1-9]/ }).hover()
+    await page.getByText(/^at \d+:/).waitFor()
+    await assertAccessible(page)
+
+    leader.start()
+    await shows(page, leader.id, 'serving')
+  })
+
+  it('leads to another node when its own dies, also on a narrow screen', async () => {
+    const options = { expectedErrors: /net::ERR_/, viewport: { width: 320, height: 640 } }
+    await using tab = await openConsole(browser, cluster.node('n1').clientAddress, 'cluster', options)
+    const { page } = tab
+    await shows(page, 'n2', 'serving')
+    await cluster.node('n1').kill()
+    await page.getByText('n1, which serves this page, does not answer').waitFor()
+    assert.equal(await page.evaluate('document.documentElement.scrollWidth'), 320)
+    await assertAccessible(page)
+    await page.getByRole('link', { name: 'n2' }).click()
+    await shows(page, 'n1', 'unreachable')
+  })
+})
