@@ -19,11 +19,16 @@ const FLUSH_MS = 2000
 /** The shortest time between two warnings about the collector, in milliseconds. */
 const WARN_EVERY_MS = 60_000
 
+/** The most requests that are traced in a second. The spans of a burst would otherwise hold up the heartbeats. */
+const MOST_TRACED = 50
+
 /** Records spans with OpenTelemetry's SDK. It registers nothing globally, because the process may be somebody else's program. */
 export class OpenTelemetryTracer implements Tracer {
   readonly #provider: BasicTracerProvider
   readonly #tracer: otel.Tracer
   readonly #propagator = new W3CTraceContextPropagator()
+  /** The requests traced in this second. Those with a context count apart, so that the others cannot crowd them out. */
+  #traced = { second: 0, roots: 0, children: 0 }
 
   constructor(exporter: SpanExporter, { id, version }: { id: string; version: string }, logger: Logger) {
     const service = { 'service.name': 'balsa', 'service.version': version, 'service.instance.id': id }
@@ -36,10 +41,15 @@ export class OpenTelemetryTracer implements Tracer {
     this.#tracer = this.#provider.getTracer('balsa', version)
   }
 
-  begin(name: string, parent: TraceContext | undefined): RequestSpan {
+  begin(name: string, parent: TraceContext | undefined): RequestSpan | undefined {
     const began = Date.now()
+    const second = Math.floor(began / 1000)
+    if (second !== this.#traced.second) this.#traced = { second, roots: 0, children: 0 }
+    const kind = parent === undefined ? 'roots' : 'children'
+    if (this.#traced[kind] >= MOST_TRACED) return undefined
     const outer = this.#propagator.extract(otel.ROOT_CONTEXT, parent, otel.defaultTextMapGetter)
     const span = this.#tracer.startSpan(name, { kind: otel.SpanKind.SERVER, startTime: began }, outer)
+    if (span.isRecording()) this.#traced[kind]++
     const inner = (): otel.Context => otel.trace.setSpan(outer, span)
     return {
       isSampled: span.isRecording(),

@@ -47,7 +47,7 @@ describe('balsa log-level', () => {
   })
 
   it('refuses unknown levels and nodes, and everybody but root', async () => {
-    await using node = await startLiveNode()
+    await using node = await startLiveNode({}, { write() {} })
     await allFeatures([node])
     assert.match(await balsa(node, 'log-level loud'), /^2 .*debug/s)
     assert.match(await balsa(node, 'log-level info --node n9'), /^2 .*no node n9: give one of n1/)

@@ -2,8 +2,8 @@ import type { TraceContext } from '../../wire/trace-context.ts'
 
 /** Records traces. It is an interface so that a node without tracing never loads OpenTelemetry. */
 export interface Tracer {
-  /** Begins the span of a request. A span that is never ended is not exported. */
-  begin(name: string, parent: TraceContext | undefined): RequestSpan
+  /** Begins the span of a request, unless too many are traced. A span that is never ended is not exported. */
+  begin(name: string, parent: TraceContext | undefined): RequestSpan | undefined
   /** Sends the last spans. Never rejects. */
   close(): Promise<void>
 }

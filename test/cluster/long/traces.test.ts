@@ -52,7 +52,7 @@ describe('traces', () => {
 
   async function sendOne(): Promise<void> {
     const tracer = (await start())!
-    tracer.begin('the last span', undefined).end(1, undefined, {})
+    tracer.begin('the last span', undefined)!.end(1, undefined, {})
     await tracer.close()
   }
 
@@ -175,6 +175,18 @@ describe('traces', () => {
     process.env.OTEL_EXPORTER_OTLP_PROTOCOL = 'grpc'
     await sendOne()
     await until('the span', () => body.includes('the last span'))
+  })
+
+  it('are limited in each second, apart for callers who trace', async (t) => {
+    await collector(t)
+    const tracer = (await start())!
+    let now = Date.now()
+    t.mock.method(Date, 'now', () => now)
+    assert.equal(Array.from({ length: 300 }, () => tracer.begin('a', undefined)).filter(Boolean).length, 50)
+    assert.ok(tracer.begin('a', { traceparent: `00-${'ab'.repeat(16)}-${CALLER}-01` }))
+    now += 1000
+    assert.ok(tracer.begin('a', undefined))
+    await tracer.close()
   })
 
   it('stay off unless the variables ask for them and are right', async (t) => {
