@@ -4,14 +4,17 @@ import type { Browser } from 'playwright-core'
 import { balsa } from '../cli/support/balsa.ts'
 import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
 import { callConsole } from '../support/console.ts'
+import { startLiveNode } from '../support/live-cluster.ts'
 import { npmStart, type StartedCluster } from '../support/npm-start.ts'
 import { until } from '../support/until.ts'
+
+const PROXY = 'https://proxy.test'
 
 describe('the page Raft', { skip: NO_BROWSER }, () => {
   let browser: Browser
   let cluster: StartedCluster
   before(async () => {
-    cluster = await npmStart()
+    cluster = await npmStart({ BALSA_CORS: PROXY })
     browser = await launchBrowser()
   })
   after(async () => {
@@ -59,6 +62,22 @@ describe('the page Raft', { skip: NO_BROWSER }, () => {
       .nth(2)
       .waitFor()
     assert.doesNotMatch(JSON.stringify(await callConsole(at(a), 'raft', {})), /secret/)
+  })
+
+  it('stops no node for a page behind a proxy, or outside a local cluster', async (t) => {
+    const request = { id: 'n1', action: 'crash' } as const
+    const answer = await fetch(`http://${at('n2')}/console/api/controlNode`, {
+      method: 'POST',
+      headers: { origin: PROXY },
+      body: JSON.stringify(request),
+    })
+    assert.match(await answer.text(), /PERMISSION_DENIED.*loopback/)
+    const node = await startLiveNode()
+    t.after(() => node.stop())
+    assert.equal((await callConsole(node.clientAddress, 'raft', {})).mayControl, false)
+    await assert.rejects(callConsole(node.clientAddress, 'controlNode', request), {
+      code: 'PERMISSION_DENIED',
+    })
   })
 
   it('moves to another node when its own is stopped', async () => {

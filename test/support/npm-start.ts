@@ -13,10 +13,10 @@ export interface StartedCluster extends AsyncDisposable {
 }
 
 /** Runs three nodes as `npm start` does, on free ports. Resolves when one leads. */
-export async function npmStart(): Promise<StartedCluster> {
+export async function npmStart(env: Readonly<Record<string, string>> = {}): Promise<StartedCluster> {
   const dir = temporaryFolder()
   const child = spawn(process.execPath, [CLI, 'cluster', 'start', '--dir', dir, '--base-port', '0'], {
-    env: { ...process.env, BALSA_WARM_UP: 'off' },
+    env: { ...process.env, BALSA_WARM_UP: 'off', ...env },
   })
   const ended = once(child, 'exit')
   const stop = async (): Promise<void> => {
