@@ -21,6 +21,7 @@ const programs = {
   mutants: 'test/campaigns/mutants/main.ts',
   damage: 'test/campaigns/damage/main.ts',
   soak: 'test/campaigns/soak/main.ts',
+  pictures: 'test/browser/pictures.ts',
   compat: 'test/campaigns/compat/main.ts',
   'compare-etcd': 'test/campaigns/compare-etcd/main.ts',
   coordination: 'test/campaigns/coordination/main.ts',

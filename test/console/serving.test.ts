@@ -119,6 +119,12 @@ describe('the console, with access control on,', () => {
   })
   after(() => node.stop())
 
+  it('shows nothing before a login', async () => {
+    await assert.rejects(callConsole(node.clientAddress, 'raft', {}), { code: 'UNAUTHENTICATED' })
+    const { token } = await callConsole(node.clientAddress, 'login', root)
+    assert.equal((await callConsole(node.clientAddress, 'raft', {}, token)).nodes.length, 1)
+  })
+
   it('refuses wrong users, passwords and tokens', async () => {
     for (const wrong of [{ user: 'nobody' }, { user: '' }, { password: '' }])
       await assert.rejects(callConsole(node.clientAddress, 'login', { ...root, ...wrong }), {

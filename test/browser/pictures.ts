@@ -1,0 +1,68 @@
+// `npm run pictures` renews the pictures of docs/console.md, from a cluster of its own.
+import { join } from 'node:path'
+import { setTimeout } from 'node:timers/promises'
+import type { Page } from 'playwright-core'
+import { BalsaClient } from '../../src/index.ts'
+import { launchBrowser, openConsole } from '../support/browser.ts'
+import { npmStart } from '../support/npm-start.ts'
+
+/** The duration of the load that the plots show, in milliseconds. */
+const LOAD_MS = 45_000
+
+const KEY = 'shop/checkout.json'
+
+await using browser = await launchBrowser()
+await using cluster = await npmStart()
+const endpoints = [...cluster.addresses.values()]
+await using client = new BalsaClient({ endpoints, timeoutMs: 30_000 })
+
+await fill()
+await take('keys', `keys?prefix=shop/&key=${KEY}`, (page) => page.getByText('currency').waitFor())
+await take('history', `keys?prefix=shop/&key=${KEY}&view=history`, async (page) => {
+  await page.emulateMedia({ colorScheme: 'dark' })
+  await page.locator('ins').first().waitFor()
+})
+await take('cluster', 'cluster', load)
+await take('raft', 'raft', async (page) => {
+  await page.getByRole('button', { name: 'Crash n1' }).waitFor()
+  await client.transferLeader()
+  await client.put('shop/banner', 'Closed on Sunday')
+  await page
+    .getByRole('cell', { name: /votes for/ })
+    .first()
+    .waitFor()
+  // Lets the page show the write, too.
+  await setTimeout(2000)
+})
+
+async function take(name: string, route: string, prepare: (page: Page) => Promise<void>): Promise<void> {
+  await using tab = await openConsole(browser, endpoints[0]!, route, {
+    viewport: { width: 1280, height: 560 },
+  })
+  await prepare(tab.page)
+  const path = join(import.meta.dirname, `../../docs/console-${name}.png`)
+  await tab.page.screenshot({ path, fullPage: true })
+  console.log(path)
+}
+
+async function fill(): Promise<void> {
+  for (const [folder, count] of Object.entries({ carts: 1840, flags: 12, services: 6 }))
+    await client.putMany(Array.from({ length: count }, (_, i) => [`shop/${folder}/${i}`, '{}'] as const))
+  await client.put('shop/banner', 'Free delivery today', { ttlMs: 3600_000 })
+  for (const size of [4, 8, 16])
+    await client.put(
+      KEY,
+      JSON.stringify({ currency: 'EUR', payments: ['card', 'invoice'], pool: { size, idleSeconds: 30 } }),
+    )
+}
+
+/** Reads and writes at a rate that rises and falls. */
+async function load(): Promise<void> {
+  const until = performance.now() + LOAD_MS
+  while (performance.now() < until) {
+    const calls = Array.from({ length: 100 + 60 * Math.sin(performance.now() / 4000) }, (_, i) =>
+      i % 4 === 0 ? client.put(`shop/carts/${i}`, '{}') : client.get(KEY),
+    )
+    await Promise.all([...calls, setTimeout(100)])
+  }
+}
