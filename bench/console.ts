@@ -10,7 +10,7 @@ const TABS = 10
 /** Each measurement of processor time lasts this long, after half as long for the node to settle. */
 const MEASURE_MS = 30_000
 
-/** Measures what visible tabs of the page Cluster cost the leader that serves them, and how soon they show a killed node. */
+/** Measures what visible tabs of the page Cluster cost the leader that serves them, and how soon one shows a killed node. */
 export async function measureConsole({
   basePort,
 }: {
@@ -26,12 +26,15 @@ export async function measureConsole({
   while (pages.length < TABS) pages.push((await openConsole(browser, leader.clientAddress, 'cluster')).page)
   const watched = await percentOfCore(leader)
   if ((await client.status()).term !== term) throw new Error('the leader has changed: measure again')
+  // Ten tabs that draw at the same moment would measure the cores of this machine.
+  const page = pages.pop()!
+  await Promise.all(pages.map((other) => other.close()))
   const follower = cluster.nodes.find((node) => node !== leader)!
   return {
     'leader without tabs, % of a core': idle.toFixed(2),
     [`leader with ${TABS} tabs, % of a core`]: watched.toFixed(2),
-    'killed follower shown after, ms': await timesToShow(pages, follower, '.cluster-node.bad'),
-    'killed serving node shown after, ms': await timesToShow(pages, leader, '.cluster-lost'),
+    'killed follower shown after, ms': await timeToShow(page, follower, '.cluster-node.bad'),
+    'killed serving node shown after, ms': await timeToShow(page, leader, '.cluster-lost'),
   }
 }
 
@@ -43,15 +46,16 @@ async function percentOfCore({ pid }: LocalNode): Promise<number> {
   return (100 * (usageOf(pid)!.cpuMs - before.cpuMs)) / MEASURE_MS
 }
 
-/** Kills a node, and returns the times of the first and the last tab. Each notes its own, because asking it takes a while. */
-async function timesToShow(pages: readonly Page[], { pid }: LocalNode, selector: string): Promise<string> {
+/** Kills a node, and returns the milliseconds until the page shows it. The page notes the time, because asking it takes a while. */
+async function timeToShow(page: Page, { pid }: LocalNode, selector: string): Promise<string> {
   const observe = `void (window.shownAt = new Promise((resolve) => {
     const look = () => document.querySelector('${selector}') && resolve(Date.now())
     new MutationObserver(look).observe(document.body, { subtree: true, childList: true })
   }))`
-  await Promise.all(pages.map((page) => page.evaluate(observe)))
+  await page.evaluate(observe)
+  // The worst moment is just after an answer.
+  await page.waitForResponse('**/api/cluster')
   const killedAt = Date.now()
   process.kill(pid, 'SIGKILL')
-  const times = await Promise.all(pages.map((page) => page.evaluate<number>('shownAt')))
-  return `${Math.min(...times) - killedAt} to ${Math.max(...times) - killedAt}`
+  return String((await page.evaluate<number>('shownAt')) - killedAt)
 }

@@ -2,8 +2,8 @@ import { useEffect, useState } from 'preact/hooks'
 import { type ClusterOverview, type Sample, withActivity } from '../../cluster/messages.ts'
 import { call, type CallError, pause } from '../calls.ts'
 
-/** The pause between two requests, in milliseconds: short enough to see a dead node within a second. */
-const POLL_MS = 700
+/** The time between two requests, in milliseconds: short enough to see a dead node within a second. */
+const POLL_MS = 800
 
 /** The serving node counts as lost if it does not answer in this time, in milliseconds. */
 const LOST_MS = 3000
@@ -37,7 +37,8 @@ export function useCluster(): { readonly seen?: Seen; readonly error?: CallError
         } catch (error) {
           setState((before) => ({ ...before, error: error as CallError }))
         }
-        await pause(POLL_MS)
+        // All tabs ask at the same moments, so the node wakes up once for them.
+        await pause(POLL_MS - (Date.now() % POLL_MS))
       }
     }
     void poll()
