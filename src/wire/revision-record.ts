@@ -1,0 +1,82 @@
+import { bool, bytes, list, message, type MessageType, optional, string, uint, unlessZero } from './codec.ts'
+import { leaseId } from './leases.ts'
+
+/** The change of one key. */
+export interface RecordedChange {
+  readonly key: Uint8Array
+  /** Undefined if the key was deleted. Then the numbers are 0. */
+  readonly value: Uint8Array | undefined
+  readonly createRevision: number
+  readonly version: number
+  /** 0n for none. */
+  readonly lease: bigint
+}
+
+/** A lease, without its keys. */
+export interface RecordedLease {
+  readonly id: bigint
+  readonly ttlMs: number
+  /** True if it goes with its last key. */
+  readonly isOwn: boolean
+}
+
+/**
+ * The effects of one revision, or a part of them, as an archive stores them and a standby cluster replays them. Leases and
+ * rights can change without a new revision: a record without changes carries these, under the revision that the store was at.
+ */
+export interface RevisionRecord {
+  readonly revision: number
+  /** The time of day, in milliseconds since 1970; undefined if it is not known. */
+  readonly timeMs: number | undefined
+  /** Undefined if nobody was asked, or it is not known. */
+  readonly user: string | undefined
+  /** In the order of the history. */
+  readonly changes: readonly RecordedChange[]
+  /** The number of the revision's changes that earlier parts had. */
+  readonly offset: number
+  /** True if another part of this revision follows. */
+  readonly more: boolean
+  /** The leases that the changes use, and others that were granted. One that has ended meanwhile may be missing. */
+  readonly leases: readonly RecordedLease[]
+  /** The leases that have ended. The deletions of their keys are changes like any other. */
+  readonly endedLeases: readonly bigint[]
+  /** All users and roles (`rightsTable`, encoded) if they have changed. */
+  readonly rights: Uint8Array | undefined
+}
+
+/** A record of nothing, to spread into others. */
+export const EMPTY_RECORD: RevisionRecord = Object.freeze({
+  ...{ revision: 0, timeMs: undefined, user: undefined, changes: [], offset: 0, more: false },
+  ...{ leases: [], endedLeases: [], rights: undefined },
+})
+
+const change = message<RecordedChange>({
+  key: [1, bytes],
+  value: [2, optional(bytes)],
+  createRevision: [3, uint],
+  version: [4, uint],
+  lease: [5, leaseId],
+})
+
+/** The codec for a lease. */
+export const recordedLease: MessageType<RecordedLease> = message<RecordedLease>({
+  id: [1, leaseId],
+  ttlMs: [2, uint],
+  isOwn: [3, bool],
+})
+
+/** Only nodes make records, so the limit on the items of a request does not apply. */
+export function anyNumber(): void {}
+
+/** The codec for a record. Keys and values are decoded as views. */
+export const revisionRecord: MessageType<RevisionRecord> = message<RevisionRecord>({
+  revision: [1, uint],
+  timeMs: [2, unlessZero(uint)],
+  user: [3, optional(string)],
+  changes: [4, list(change, 'changes', anyNumber)],
+  offset: [5, uint],
+  more: [6, bool],
+  leases: [7, list(recordedLease, 'leases', anyNumber)],
+  endedLeases: [8, list(leaseId, 'leases', anyNumber)],
+  rights: [9, optional(bytes)],
+})
