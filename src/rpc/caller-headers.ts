@@ -1,3 +1,4 @@
+import type { Socket } from 'node:net'
 import type { Headers } from './http2/headers.ts'
 import type { Field } from './http2/hpack.ts'
 import type { Asking } from './message-stream.ts'
@@ -51,4 +52,17 @@ export function callerOf(headers: Headers): string | undefined {
 /** True if a node asks for itself, and not for a client. */
 export function isFromNode(headers: Headers): boolean {
   return headers.get(CALLER_HEADER) === undefined
+}
+
+/** Browsers send the first with every POST, and proxies add one of the others. */
+const RELAYED = Object.freeze(['origin', 'forwarded', 'x-forwarded-for', 'x-real-ip', 'via'])
+
+/** True if a program on this machine makes the call for itself: neither for a web page nor as a proxy. */
+export function isLocalCall(
+  { remoteAddress, localAddress }: Pick<Socket, 'localAddress' | 'remoteAddress'>,
+  headers: Pick<Headers, 'get'>,
+): boolean {
+  if (remoteAddress === undefined) return false
+  const isHere = remoteAddress === localAddress || /^(?:::1$|(?:::ffff:)?127\.)/.test(remoteAddress)
+  return isHere && RELAYED.every((name) => headers.get(name) === undefined)
 }

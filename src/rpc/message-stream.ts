@@ -69,6 +69,8 @@ export interface Asking {
   readonly peerName?: string | undefined
   /** True if a node asks for itself, and not for a client. */
   readonly isNode?: boolean
+  /** True if a unary call comes from a program on this machine. */
+  readonly isLocal?: boolean
   /** The header of that name (RFC 9110, section 11.6.2), which nobody has checked. */
   readonly authorization?: string | undefined
   /** The caller's span, from the headers of a unary call. */

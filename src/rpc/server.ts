@@ -3,7 +3,7 @@ import type { Server as HttpServer } from 'node:http'
 import { createServer, type AddressInfo, type Server as NetServer, type Socket } from 'node:net'
 import { AcceptedStream } from './accepted-stream.ts'
 import { Backlog, NodeBacklog } from './backlog.ts'
-import { authorizationIn, callerOf, isFromNode, needsLeader, traceIn } from './caller-headers.ts'
+import { authorizationIn, callerOf, isFromNode, isLocalCall, needsLeader, traceIn } from './caller-headers.ts'
 import { handlersOf } from './grpc-js-handlers.ts'
 import { Connection } from './http2/connection.ts'
 import { ErrorCode, PREFACE } from './http2/frames.ts'
@@ -330,6 +330,7 @@ class ClientConnection implements AcceptedConnection {
       peerName: this.#callerOf(headers),
       authorization: authorizationIn(headers),
       isNode: forwarded && isFromNode(headers),
+      isLocal: isLocalCall(this.#arrival.socket, headers),
       needsLeader: needsLeader(headers),
       trace: traceIn(headers),
       encoding: headers.get('grpc-encoding') ?? 'identity',

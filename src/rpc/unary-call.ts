@@ -48,6 +48,7 @@ export interface UnaryContext {
   readonly peerName: string | undefined
   readonly authorization: string | undefined
   readonly isNode: boolean
+  readonly isLocal: boolean
   readonly needsLeader: boolean
   readonly trace: TraceContext | undefined
   /** The size of the largest message that is accepted, in bytes. */
@@ -101,6 +102,10 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
 
   get isNode(): boolean {
     return this.#context.isNode
+  }
+
+  get isLocal(): boolean {
+    return this.#context.isLocal
   }
 
   get trace(): TraceContext | undefined {

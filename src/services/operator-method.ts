@@ -1,0 +1,45 @@
+import { BalsaError } from '../errors.ts'
+import { notLeader } from '../replica/refusals.ts'
+import type { Replica } from '../replica/replica.ts'
+import { detailFrom, type ErrorDetail, refusal } from '../wire/error-detail.ts'
+import type { Callers } from './callers.ts'
+import { type Caller, ID, type LeaderMethod } from './routed-request.ts'
+
+/**
+ * A method of the leader that makes nodes write files or call other machines. It needs the role root or, with access control off,
+ * a caller on the machine of the node that was asked.
+ *
+ * @param run is called at the leader. The caller gets the code of a BalsaError that it throws
+ */
+export function operatorMethod<Request, Answer extends object>(
+  replica: Pick<Replica, 'leaderHint' | 'rights' | 'status'>,
+  callers: Pick<Callers, 'refusalOf'>,
+  method: Pick<LeaderMethod<Request, Answer>, 'path' | 'request' | 'response'>,
+  run: (request: Request) => Promise<Answer | ErrorDetail>,
+): LeaderMethod<Request, Answer> {
+  async function answer(request: Request, caller: Caller): Promise<Answer | ErrorDetail> {
+    // A follower checks before it forwards, because only it knows where the call came from.
+    const denied = await callers.refusalOf(caller)
+    if (denied !== undefined) return denied
+    if (!replica.rights.enabled && !caller.isLocal && !caller.forwarded) {
+      return refusal(
+        'PERMISSION_DENIED',
+        'with access control off, this is only allowed on the machine of the node: run it there, or turn access control on and log in as root',
+      )
+    }
+    if (replica.status.role !== 'leader')
+      return notLeader(replica.status, () => replica.leaderHint()?.clientAddress ?? '')
+    return run(request)
+  }
+  return {
+    ...method,
+    isRead: false,
+    ask(request, reply) {
+      void answer(request, reply.caller)
+        .catch((error: unknown) =>
+          error instanceof BalsaError ? detailFrom(error) : refusal('UNAVAILABLE', String(error)),
+        )
+        .then((result) => ('notExecuted' in result ? reply.refused(ID, result) : reply.answered(result)))
+    },
+  }
+}
