@@ -1,0 +1,133 @@
+import { posix } from 'node:path'
+import { pipeline, Readable, type Transform } from 'node:stream'
+import { constants, createGunzip, createGzip } from 'node:zlib'
+import { DamagedDataError } from '../errors.ts'
+import { damagedBackup } from '../storage/backup/format.ts'
+import type { RevisionRecord } from '../wire/revision-record.ts'
+import {
+  baseName,
+  catalogOf,
+  reachOf,
+  segmentName,
+  type Base,
+  type Catalog,
+  type Segment,
+  type Span,
+} from './catalog.ts'
+import { revisionsIn } from './overlaps.ts'
+import { decodeSegment, encodeSegment, type Records } from './segment.ts'
+import { MissingObjectError, type Content, type ObjectStore } from './stores/object-store.ts'
+
+const CHUNK_BYTES = 256 * 1024
+
+/** A reader that gets no further with this many listings takes a gap for real. */
+const LISTINGS = 4
+
+/** The archive of one cluster: a folder of bases and segments. Any number of readers and writers may use it at once. */
+export class Archive {
+  readonly store: ObjectStore
+  /** Empty if the store is the cluster's folder itself. */
+  readonly folder: string
+
+  constructor(store: ObjectStore, folder: string) {
+    this.store = store
+    this.folder = folder
+  }
+
+  /** The path or URL of the cluster's folder. */
+  get location(): string {
+    return this.folder === '' ? this.store.location : `${this.store.location}/${this.folder}`
+  }
+
+  async catalog(): Promise<Catalog> {
+    return catalogOf(await this.store.list(this.folder))
+  }
+
+  /** Stores the bytes of a backup file as a base. */
+  async writeBase({ revision, timeMs }: Pick<Base, 'revision' | 'timeMs'>, backup: Content): Promise<void> {
+    const compressed = through(backup, createGzip({ level: constants.Z_BEST_SPEED, chunkSize: CHUNK_BYTES }))
+    try {
+      await this.store.put(posix.join(this.folder, baseName(revision, timeMs)), compressed)
+    } finally {
+      compressed.destroy()
+    }
+  }
+
+  /** Reads a base as the bytes of a backup file. */
+  async *readBase({ name }: Base): AsyncGenerator<Uint8Array> {
+    try {
+      yield* through(this.store.get(name), createGunzip({ chunkSize: CHUNK_BYTES }))
+    } catch (error) {
+      if (!String((error as NodeJS.ErrnoException).code).startsWith('Z_')) throw error
+      throw damagedBackup(`${this.store.location}/${name}`, 'it cannot be decompressed', error)
+    }
+  }
+
+  /** Stores all records of a span, in order. Readers hold a compressed segment in memory: keep it to some MiB. */
+  async writeSegment(span: Span & Pick<Segment, 'timeMs'>, records: Records): Promise<void> {
+    await this.store.put(
+      posix.join(this.folder, segmentName(span, span.timeMs)),
+      encodeSegment(span, records),
+    )
+  }
+
+  /** Reads one segment. Throws DamagedDataError, or MissingObjectError if it was merged meanwhile. */
+  async *readSegment(segment: Segment): AsyncGenerator<RevisionRecord, undefined> {
+    const pieces: Uint8Array[] = []
+    for await (const piece of this.store.get(segment.name)) pieces.push(piece)
+    yield* decodeSegment(Buffer.concat(pieces), segment, `${this.store.location}/${segment.name}`)
+  }
+
+  /**
+   * Reads the records that lead from the state at revision `from` to that at `to`, each once and in order. Of `from` itself, these
+   * are only the records without changes. Throws DamagedDataError if some are missing.
+   */
+  async *records(from: number, to: number): AsyncGenerator<RevisionRecord> {
+    let next = from
+    // Segments may be merged while they are listed or read. A new listing shows where their records went.
+    for (let listings = 1; ; listings++) {
+      const catalog = await this.catalog()
+      const reach = reachOf(catalog, Math.max(from, next - 1))
+      if (reach < to) {
+        if (listings < LISTINGS) continue
+        throw new DamagedDataError(
+          `${this.location} lacks the changes after revision ${reach}. Choose a revision up to that, or one from a later base on.`,
+        )
+      }
+      const segments = catalog.segments.filter(({ first, last }) => last >= next && first - 1 <= to)
+      try {
+        for await (const records of revisionsIn(segments, (segment) => this.readSegment(segment))) {
+          const { revision } = records[0]!
+          if (revision > to) return
+          if (revision < next) continue
+          for (const record of records)
+            if (revision > from || record.changes.length + record.offset === 0) yield record
+          next = revision + 1
+          listings = 0
+        }
+        return
+      } catch (error) {
+        if (!(error instanceof MissingObjectError) || listings >= LISTINGS) throw error
+      }
+    }
+  }
+}
+
+/** Finds the archives that have a base: the store itself if it is a cluster's folder, or else the folders in it. */
+export async function clustersIn(store: ObjectStore): Promise<Archive[]> {
+  const itself = new Archive(store, '')
+  if ((await itself.catalog()).bases.length > 0) return [itself]
+  const archives: Archive[] = []
+  for (const folder of (await store.folders()).sort()) {
+    // Only root may look into this one, at the top of a volume.
+    if (folder === 'lost+found') continue
+    const archive = new Archive(store, folder)
+    if ((await archive.catalog()).bases.length > 0) archives.push(archive)
+  }
+  return archives
+}
+
+/** Errors reach whoever reads the result, so the callback has nothing to do. */
+function through(content: Content, transform: Transform): Transform {
+  return pipeline(Readable.from(content, { objectMode: false }), transform, () => {})
+}

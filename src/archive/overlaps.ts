@@ -1,0 +1,67 @@
+import { revisionRecord, type RevisionRecord } from '../wire/revision-record.ts'
+import type { Segment } from './catalog.ts'
+
+interface Cursor {
+  readonly rest: AsyncIterator<RevisionRecord, undefined>
+  next: RevisionRecord | undefined
+}
+
+/**
+ * Reads segments that may overlap as one sequence, and yields all records of one revision at a time.
+ *
+ * @param segments in the order of the catalog
+ */
+export async function* revisionsIn(
+  segments: readonly Segment[],
+  read: (segment: Segment) => AsyncIterator<RevisionRecord, undefined>,
+): AsyncGenerator<RevisionRecord[]> {
+  let cursors: Cursor[] = []
+  for (let opened = 0; ;) {
+    cursors = cursors.filter(({ next }) => next !== undefined)
+    const revision = cursors.reduce((least, { next }) => Math.min(least, next!.revision), Infinity)
+    if (opened < segments.length && segments[opened]!.first - 1 <= revision) {
+      const rest = read(segments[opened++]!)
+      cursors.push({ rest, next: (await rest.next()).value })
+      continue
+    }
+    if (cursors.length === 0) return
+    const copies: RevisionRecord[][] = []
+    for (const cursor of cursors) {
+      const copy: RevisionRecord[] = []
+      for (; cursor.next?.revision === revision; cursor.next = (await cursor.rest.next()).value)
+        copy.push(cursor.next)
+      if (copy.length > 0) copies.push(copy)
+    }
+    yield copies.length === 1 ? copies[0]! : united(copies)
+  }
+}
+
+/**
+ * Unites the copies of a revision. They agree on its changes. But only one writer may have known the time, and each notices
+ * changes of leases and rights at a moment of its own, so those of all copies are kept.
+ */
+function united(copies: readonly RevisionRecord[][]): RevisionRecord[] {
+  const candidates = copies.map((copy) => copy.filter(hasChanges)).filter((parts) => parts.length > 0)
+  const parts = candidates.find(([first]) => first!.timeMs !== undefined) ?? candidates[0] ?? []
+  const others = new Map<string, RevisionRecord>()
+  for (const record of copies.flat()) {
+    const { leases, endedLeases, rights } = record
+    if (hasChanges(record) && leases.length + endedLeases.length === 0 && rights === undefined) continue
+    const other = withoutChanges(record)
+    others.set(identityOf(other), other)
+  }
+  if (others.size > 0) for (const part of parts) others.delete(identityOf(withoutChanges(part)))
+  return [...parts, ...[...others.values()].sort((a, b) => (a.timeMs ?? 0) - (b.timeMs ?? 0))]
+}
+
+function hasChanges(record: RevisionRecord): boolean {
+  return record.changes.length > 0 || record.offset > 0 || record.more
+}
+
+function withoutChanges(record: RevisionRecord): RevisionRecord {
+  return { ...record, changes: [], offset: 0, more: false }
+}
+
+function identityOf(record: RevisionRecord): string {
+  return Buffer.from(revisionRecord.encode(record)).toString('latin1')
+}

@@ -1,0 +1,104 @@
+import { createHash } from 'node:crypto'
+import { promisify } from 'node:util'
+import { constants, deflateRaw, inflateRaw } from 'node:zlib'
+import { BrokenInvariantError, DamagedDataError, WrongDirectoryError } from '../errors.ts'
+import { revisionRecord, type RevisionRecord } from '../wire/revision-record.ts'
+import type { Span } from './catalog.ts'
+
+export type Records = Iterable<RevisionRecord> | AsyncIterable<RevisionRecord>
+
+const FORMAT = 1
+const HASH_BYTES = 32
+
+/** Records are compressed in blocks of about this size. Between two blocks, the event loop has a turn. */
+const BLOCK_BYTES = 128 * 1024
+
+/**
+ * Encodes a segment: the lines `balsa changes 1` and `FIRST LAST`, deflated blocks of records, and the SHA-256 of all that. Each
+ * block and each record comes after its length. The records must be in order, and each revision whole.
+ */
+export async function* encodeSegment(span: Span, records: Records): AsyncGenerator<Uint8Array> {
+  const head = headOf(span)
+  const hash = createHash('sha256').update(head)
+  yield head
+  for await (const block of blocksOf(span, records)) {
+    const bytes = framed(
+      await promisify(deflateRaw)(block, { level: constants.Z_BEST_SPEED, chunkSize: BLOCK_BYTES }),
+    )
+    hash.update(bytes)
+    yield bytes
+  }
+  yield hash.digest()
+}
+
+async function* blocksOf({ first, last }: Span, records: Records): AsyncGenerator<Buffer> {
+  const frames: Buffer[] = []
+  let bytes = 0
+  let previous = { revision: first - 1, more: false }
+  for await (const record of records) {
+    if (record.revision < previous.revision || record.revision > (previous.more ? previous.revision : last))
+      throw new BrokenInvariantError(
+        `Revision ${record.revision} is out of place in the segment from ${first} to ${last}.`,
+      )
+    previous = record
+    const frame = framed(revisionRecord.encode(record))
+    frames.push(frame)
+    bytes += frame.length
+    if (bytes < BLOCK_BYTES) continue
+    yield Buffer.concat(frames.splice(0))
+    bytes = 0
+  }
+  if (previous.more) throw new BrokenInvariantError(`A segment ends within revision ${previous.revision}.`)
+  if (bytes > 0) yield Buffer.concat(frames)
+}
+
+/**
+ * Decodes a segment, after checking all of it. Throws DamagedDataError, or WrongDirectoryError for a format of a later version.
+ *
+ * @param name the name of the object, for messages
+ */
+export async function* decodeSegment(
+  bytes: Buffer,
+  span: Span,
+  name: string,
+): AsyncGenerator<RevisionRecord, undefined> {
+  const format = Number(/^balsa changes (\d+)\n/.exec(bytes.toString('latin1', 0, 32))?.[1])
+  if (format > FORMAT) {
+    throw new WrongDirectoryError(
+      `${name} is in format ${format}; this version of Balsa reads formats up to ${FORMAT}. ` +
+        'Use the version of Balsa that wrote it, or a newer one.',
+    )
+  }
+  const content = bytes.subarray(0, -HASH_BYTES)
+  const damaged = (what: string): Error =>
+    new DamagedDataError(
+      `${name} is damaged: ${what}. Choose a revision before ${span.first - 1}, or one from a later base on.`,
+    )
+  if (!createHash('sha256').update(content).digest().equals(bytes.subarray(-HASH_BYTES)))
+    throw damaged('its SHA-256 is wrong')
+  const head = headOf(span)
+  if (!head.equals(content.subarray(0, head.length)))
+    throw damaged('it holds other revisions than its name says')
+  for (const block of framesOf(content.subarray(head.length))) {
+    const records = await promisify(inflateRaw)(block, { chunkSize: 2 * BLOCK_BYTES })
+    for (const frame of framesOf(records)) yield revisionRecord.decode(frame)
+  }
+}
+
+function headOf({ first, last }: Span): Buffer {
+  return Buffer.from(`balsa changes ${FORMAT}\n${first} ${last}\n`)
+}
+
+function framed(content: Uint8Array): Buffer {
+  const frame = Buffer.allocUnsafe(4 + content.length)
+  frame.set(content, frame.writeUInt32BE(content.length))
+  return frame
+}
+
+function* framesOf(bytes: Buffer): Generator<Buffer> {
+  for (let at = 0; at < bytes.length;) {
+    const start = at + 4
+    at = start + bytes.readUInt32BE(at)
+    yield bytes.subarray(start, at)
+  }
+}
