@@ -39,14 +39,20 @@ describe('requests by HTTP/2 that are not gRPC', () => {
       response.writeHead(201, { 'Content-Type': 'application/json', 'X-Count': 5 })
       response.end(JSON.stringify([method, url, headers]))
     }
-    const asked = { ':method': 'PUT', ':path': '/a?b=c', 'x-name': 'value', 'content-type': 'text/plain' }
+    const asked = {
+      ':method': 'PUT',
+      ':path': '/a?b=c',
+      ':authority': 'node',
+      'x-name': 'value',
+      'content-type': 'text/plain',
+    }
     const { status, headers, body } = await askByHttp2(session, asked, 'body')
     assert.deepEqual([status, headers['content-type'], headers['x-count']], [201, 'application/json', '5'])
     assert.ok(Math.abs(Date.now() - Date.parse(headers.date!)) < 10_000)
     assert.deepEqual(JSON.parse(body.toString()), [
       'PUT',
       '/a?b=c',
-      { 'x-name': 'value', 'content-type': 'text/plain' },
+      { host: 'node', 'x-name': 'value', 'content-type': 'text/plain' },
     ])
   })
 
