@@ -45,6 +45,7 @@ export const REASONS = Object.freeze({
   ROOT_IN_USE: 'INVALID_ARGUMENT',
   LEARNER_NOT_READY: 'UNAVAILABLE',
   CLUSTER_AT_RISK: 'UNAVAILABLE',
+  READ_ONLY: 'PERMISSION_DENIED',
 } as const satisfies Readonly<Record<string, ErrorCode>>)
 
 export type ErrorReason = keyof typeof REASONS

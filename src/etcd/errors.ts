@@ -89,6 +89,7 @@ const BY_REASON: Readonly<Record<ErrorReason, EtcdError | undefined>> = Object.f
   ROOT_IN_USE: errors.invalidAuthManagement,
   LEARNER_NOT_READY: errors.learnerNotReady,
   CLUSTER_AT_RISK: errors.unhealthy,
+  READ_ONLY: error(FAILED_PRECONDITION, 'this cluster follows another one and is read-only'),
 })
 
 /**

@@ -7,6 +7,9 @@ import type { ApplyResult, Command, CommandResult, Operation, SessionChange } fr
 import type { Moment as WriteMoment, Outcome, Writes } from './writes.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import { fastKeys } from '../wire/fast-writes.ts'
+import type { Mirroring } from '../wire/mirroring.ts'
+import type { Meta } from './layout.ts'
+import { standbyRefusal } from './standby.ts'
 
 /** An operation that is done at once. */
 type QuickOperation = Parameters<Writes['apply']>[0]
@@ -21,18 +24,20 @@ export class Commands {
   /** That of the store. */
   revision: number
   rights: Rights
+  mirroring: Mirroring
   readonly #sessions: Sessions
   readonly #writes: Writes
 
-  constructor(revision: number, rights: Rights, sessions: Sessions, writes: Writes) {
+  constructor({ revision, rights, mirroring }: Meta, sessions: Sessions, writes: Writes) {
     this.revision = revision
     this.rights = rights
+    this.mirroring = mirroring
     this.#sessions = sessions
     this.#writes = writes
   }
 
   apply(command: Command, moment: Moment): ApplyResult | LongWork<ApplyResult> {
-    const denied = this.refusalOf(command)
+    const denied = this.refusalOf(command) ?? standbyRefusal(this.mirroring, command.operation)
     if (denied !== undefined) return denied
     if (command.session === 0) return this.#run(command, moment, undefined)
     const isPromised = command.fast === true && moment.featureLevel >= Level.FastWrites
@@ -99,6 +104,7 @@ export class Commands {
    * their order, so they get one revision. A key that is there twice would need two; no honest leader does that.
    */
   recover(commands: readonly Command[], moment: Moment): CommandResult {
+    if (this.mirroring.following !== undefined) return this.done()
     const changedKeys = new Set<string>()
     const before = this.revision
     for (const command of commands) {

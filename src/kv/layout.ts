@@ -8,6 +8,7 @@ import { assertKnown } from './feature-level.ts'
 import { Lineage } from './history/lineage.ts'
 import { Rights } from './rights.ts'
 import type { RevisionMark } from './history/revision-marks.ts'
+import { type Mirroring, mirroringState, NO_MIRRORING } from '../wire/mirroring.ts'
 
 /**
  * The first byte of each key in the state store: `c` and an id for a client's session, `l` and an id for a lease, `m` for the
@@ -137,6 +138,7 @@ export interface Meta {
   readonly featureLevel: number
   readonly rights: Rights
   readonly lineage: Lineage
+  readonly mirroring: Mirroring
 }
 
 /** The metadata of a store that has applied nothing. */
@@ -157,6 +159,7 @@ export const EMPTY: Meta = Object.freeze({
   featureLevel: 0,
   rights: Rights.NONE,
   lineage: Lineage.NONE,
+  mirroring: NO_MIRRORING,
 })
 
 /** The version of all these formats. */
@@ -195,6 +198,7 @@ export function encodeMeta(meta: Meta): Uint8Array {
   writer.optionalUint(18, meta.featureLevel)
   writer.optionalBytes(19, meta.rights.encoded)
   writer.optionalBytes(20, meta.lineage.encoded)
+  writer.optionalBytes(21, mirroringState.encode(meta.mirroring))
   return sealedRecord(META_KEY, writer.finish())
 }
 
@@ -240,6 +244,7 @@ function readMeta(reader: Reader, format: number): Meta & { readonly format: num
     featureLevel: 0,
     rights: Rights.NONE,
     lineage: Lineage.NONE,
+    mirroring: NO_MIRRORING,
   }
   let configurationIndex = 0
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
@@ -268,6 +273,7 @@ function readMeta(reader: Reader, format: number): Meta & { readonly format: num
     else if (tag === 0x90) meta.featureLevel = reader.uint()
     else if (tag === 0x9a) meta.rights = Rights.decode(reader.bytes())
     else if (tag === 0xa2) meta.lineage = Lineage.decode(reader.bytes())
+    else if (tag === 0xaa) meta.mirroring = mirroringState.decode(reader.bytes())
     else reader.skip(tag)
   }
   return meta

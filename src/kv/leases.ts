@@ -4,6 +4,7 @@ import { SetHash, ElementKind } from './set-hash.ts'
 import type { StateChange, StateReader, HeldLease } from './types.ts'
 import { type ErrorDetail, invalid, refusal, refusalFor } from '../wire/error-detail.ts'
 import { bytesFieldSize, type Reader, Writer } from '../wire/protobuf.ts'
+import type { RecordedLease } from '../wire/revision-record.ts'
 
 /** A key counts this many bytes beside its own, so that the limit of a lease bounds the number of its keys too. */
 const KEY_BYTES = 800
@@ -113,6 +114,18 @@ export class Leases {
     return lease
   }
 
+  /** Takes over a lease of another cluster. If its id was granted again there, the keys stay with it. */
+  adopt({ id, ttlMs, isOwn }: RecordedLease, index: number): void {
+    const old = this.#leases.get(id)
+    if (old?.ttlMs === ttlMs && old.isOwn === isOwn) return
+    if (old !== undefined) this.remove(old)
+    const lease = this.#grantFrom(id, ttlMs, index, isOwn)
+    lease.size = old?.size ?? 0
+    lease.newest = old?.newest
+    for (let key = lease.newest; key !== undefined; key = key.older) key.lease = lease
+    if (isOwn) this.#emptied.push(lease)
+  }
+
   #add(lease: Lease): void {
     this.#leases.set(lease.id, lease)
     lease.addTo(this.#hash)
@@ -131,7 +144,8 @@ export class Leases {
 
   /** Removes a lease, whose keys must be gone, unless it is gone already. */
   remove(lease: Lease): void {
-    if (!this.#leases.delete(lease.id)) return
+    if (this.#leases.get(lease.id) !== lease) return
+    this.#leases.delete(lease.id)
     lease.subtractFrom(this.#hash)
     this.#dirty.set(lease.id, undefined)
   }
@@ -238,7 +252,7 @@ function unknownLease(id: bigint): ErrorDetail {
 /** A key in the list of its lease. */
 export interface LeasedKey {
   readonly cell: number
-  readonly lease: Lease
+  lease: Lease
   older: LeasedKey | undefined
   newer: LeasedKey | undefined
 }

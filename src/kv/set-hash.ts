@@ -40,7 +40,15 @@ export class SetHash {
 }
 
 /** Kinds of elements. */
-export const ElementKind = { Key: 1, Session: 2, Answer: 3, Store: 4, Lease: 5, Lineage: 6 } as const
+export const ElementKind = {
+  Key: 1,
+  Session: 2,
+  Answer: 3,
+  Store: 4,
+  Lease: 5,
+  Lineage: 6,
+  Mirroring: 7,
+} as const
 
 const LOW_SEED = 0x9e37_79b9
 const HIGH_SEED = 0x7f4a_7c15

@@ -1,3 +1,4 @@
+import { crc32 } from 'node:zlib'
 import { DamagedDataError } from '../errors.ts'
 import { checkSeal, damaged, type Meta, Prefix } from './layout.ts'
 import { decodeLease, leaseNumber } from './leases.ts'
@@ -6,11 +7,12 @@ import type { Lineage } from './history/lineage.ts'
 import type { Rights } from './rights.ts'
 import { decodeSession } from './sessions.ts'
 import { ElementKind, SetHash } from './set-hash.ts'
+import { mirroringState } from '../wire/mirroring.ts'
 
 /** What replicas have in common beside what they store. */
 export type StorePosition = Pick<
   Meta,
-  'revision' | 'compactedRevision' | 'clusterTimeMs' | 'featureLevel'
+  'revision' | 'compactedRevision' | 'clusterTimeMs' | 'featureLevel' | 'mirroring'
 > & { readonly rights: Pick<Rights, 'checksum'>; readonly lineage: Pick<Lineage, 'checksum'> }
 
 /** The hashes of the parts of a state. */
@@ -23,6 +25,8 @@ export function combinedHash(parts: PartHashes, position: StorePosition): string
   store.add(ElementKind.Store, rights.checksum, revision, clusterTimeMs, compactedRevision, featureLevel)
   // Older nodes know of none, and agree as long as there is none.
   if (lineage.checksum !== 0) store.add(ElementKind.Lineage, lineage.checksum, 0, 0, 0, 0)
+  const mirroring = mirroringState.encode(position.mirroring)
+  if (mirroring.length > 0) store.add(ElementKind.Mirroring, crc32(mirroring), 0, 0, 0, 0)
   const sum = BigInt.asUintN(64, parts.presentHash + parts.sessionsHash + parts.leasesHash + store.value)
   return sum.toString(16).padStart(16, '0')
 }

@@ -10,6 +10,7 @@ import { fastKeys, decodeRecovery } from '../wire/fast-writes.ts'
 import { decodeExpiry } from '../wire/expiry.ts'
 import type { RightsChange } from '../wire/rights.ts'
 import { keyString } from '../wire/transaction.ts'
+import { mirroringChange } from '../wire/mirroring.ts'
 
 /** The most keys that a line shows, and the most characters of each text in it. */
 const MOST_KEYS = 20
@@ -116,6 +117,8 @@ function changesOf(
       return expiring
         .filter(({ lease }) => machine.leases.find(BigInt(lease)) === undefined)
         .map((line) => (line.isLarge ? { ...line, isLarge: undefined, ...shown(keys, others) } : line))
+    case EntryKind.Mirroring:
+      return [{ operation: mirroringChange.decode(entry.data).type, ...shown(keys, others) }]
     case EntryKind.Configuration: {
       const { voters, outgoing, learners, contacts } = machine.configuration!.configuration
       const addresses = Object.fromEntries([...contacts].map(([id, { peerAddress }]) => [id, peerAddress]))

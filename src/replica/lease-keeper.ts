@@ -12,6 +12,7 @@ import { KV_LIMITS } from '../kv/limits.ts'
 import { isOfToken } from '../wire/token.ts'
 import { OWN_SESSION, type ReadCall, type Reply, type WriteCall } from './calls.ts'
 import type { StateInForce } from './state/state-in-force.ts'
+import { isOfSource, readOnly } from '../kv/standby.ts'
 
 /**
  * The interval at which the leader checks all leases, in milliseconds. So a lease can live longer by up to twice this: its time
@@ -51,6 +52,7 @@ export class LeaseKeeper {
   /** The term that `endsAt` of the leases and `#ending` are of. */
   #term: Term = 0
   #checkedAt = -Infinity
+  #isStandby = false
   /** The leases whose expiry is in the log, and not applied yet. */
   readonly #ending = new Set<HeldLease>()
   /** Renewals of such leases. */
@@ -77,7 +79,7 @@ export class LeaseKeeper {
     }
     const over: HeldLease[] = []
     for (const lease of state.machine.leases.all()) {
-      if (lease.endsAt === 0) lease.endsAt = now + lease.ttlMs
+      if (lease.endsAt === 0 || isOfSource(state.machine.mirroring, lease)) lease.endsAt = now + lease.ttlMs
       else if (lease.endsAt <= now && !this.#ending.has(lease)) over.push(lease)
     }
     const entries: WriteCall[] = []
@@ -105,6 +107,8 @@ export class LeaseKeeper {
     if (size > KV_LIMITS.maxLeaseBytes) return reply.refused(id, invalid(TOO_MANY_KEYS))
     const denied = this.#refusalOf(query, found, reply.user)
     if (denied !== undefined) return reply.refused(id, denied)
+    if (query.renew && found.some((lease) => isOfSource(machine.mirroring, lease)))
+      return reply.refused(id, readOnly())
     const now = clock.now()
     const leases = found.map((lease): LeaseStatus => {
       if (lease === undefined) return { ttlMs: 0, leftMs: 0, keys: [] }
@@ -149,6 +153,10 @@ export class LeaseKeeper {
       this.#ending.clear()
       for (const lease of machine.leases.all()) lease.endsAt = 0
     }
+    const isStandby = machine.mirroring.following !== undefined
+    // The same goes for a promotion.
+    if (this.#isStandby && !isStandby) for (const promoted of machine.leases.all()) promoted.endsAt = 0
+    this.#isStandby = isStandby
     return true
   }
 

@@ -8,6 +8,7 @@ import type { LeaseKeeper } from './lease-keeper.ts'
 import { stateReplaced, tooBusy } from './refusals.ts'
 import type { StateInForce } from './state/state-in-force.ts'
 import type { KeyEntry, PastRead, RangeRead, StateMachine } from '../kv/types.ts'
+import { copyRefusal } from '../kv/standby.ts'
 
 const NO_REST = Object.freeze({ more: false, count: 0 })
 
@@ -229,6 +230,8 @@ export class WaitingReads {
       return reply.found(id, machine.revision, [], { ...NO_REST, rights })
     }
     if (leases !== undefined) return this.#parts.leases.answer(call, leases)
+    const incomplete = copyRefusal(machine.mirroring)
+    if (incomplete !== undefined) return refuse(call, incomplete)
     if (range !== undefined) return this.#long.begin(machine.readRange(range, revision, maxAnswerBytes), call)
     if (revision !== 0) return this.#long.begin(machine.readAt(keys, revision, maxAnswerBytes), call)
     const entries = presentOfAll(machine, keys, maxAnswerBytes)

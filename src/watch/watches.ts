@@ -140,8 +140,9 @@ export class Watches {
   /** Sends the news to those who are live. After a large deletion, that takes several turns. */
   readonly #tellLive = (): void => {
     const { machine } = this.#parts.state
-    // Meanwhile, the rest may have been compacted, and even be gone.
-    if (this.#isTelling && this.#live.next <= machine.compactedRevision) {
+    // Meanwhile, the rest may have been compacted, and even be gone. A standby's new copy skips changes, too.
+    const mayBeLost = this.#isTelling || this.#live.next <= machine.mirroring.sparseUpTo
+    if (mayBeLost && this.#live.next <= machine.compactedRevision) {
       this.#isTelling = false
       this.#endLive()
       return

@@ -214,7 +214,7 @@ function assertFollows(previous: LogEntry | undefined, index: number, term: numb
 }
 
 function assertKnownKind(index: number, kind: number): asserts kind is EntryKind {
-  if (kind > EntryKind.Recovery) {
+  if (kind > EntryKind.Mirroring) {
     throw new UnknownKindError(
       `entry ${index} is of kind ${kind}, which this version does not know: ` +
         'it was written by a newer version of Balsa, which is needed to read it',

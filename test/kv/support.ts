@@ -21,6 +21,7 @@ import { EntryKind, type LogEntry } from '../../src/raft/types.ts'
 import { successorOf } from '../../src/storage/state/inherited-state.ts'
 import { encodeCommand, encodeSessionChange, encodeTimeStamp } from '../../src/wire/command.ts'
 import type { ErrorDetail } from '../../src/wire/error-detail.ts'
+import { NO_MIRRORING } from '../../src/wire/mirroring.ts'
 
 /** All changes of a checkpoint in their order. */
 export function* changesOf({ early, final }: Checkpoint): Iterable<StateChange> {
@@ -235,6 +236,7 @@ export async function hashOf(store: StateReader, machine: KvStateMachine): Promi
       featureLevel: 0,
       rights: Rights.NONE,
       lineage: Lineage.NONE,
+      mirroring: NO_MIRRORING,
     },
   )
 }

@@ -40,6 +40,7 @@ import * as sessions from '../../src/wire/unary/sessions.ts'
 import * as writes from '../../src/wire/unary/writes.ts'
 import { clusterMethods } from '../../src/wire/proto.ts'
 import { watchRequest, watchResponse } from '../../src/wire/watch.ts'
+import { NO_MIRRORING } from '../../src/wire/mirroring.ts'
 
 const { Backup, StateDigests } = clusterMethods()
 
@@ -263,6 +264,7 @@ const meta = {
   featureLevel: 0,
   rights: Rights.NONE,
   lineage: Lineage.NONE,
+  mirroring: NO_MIRRORING,
 }
 
 const newMember = {

@@ -27,6 +27,8 @@ import { changeRightsRequest, changeRightsResponse } from '../../src/wire/unary/
 import { closeSessionResponse } from '../../src/wire/unary/sessions.ts'
 import { EXAMPLES } from '../recorded/examples.ts'
 import { rights } from '../recorded/rights.ts'
+import { mirroringChange, mirroringState, NO_MIRRORING } from '../../src/wire/mirroring.ts'
+import { EMPTY_RECORD, recordedLease, revisionRecord } from '../../src/wire/revision-record.ts'
 
 type Bytes = Uint8Array
 type ErrorClass = abstract new (...args: never[]) => Error
@@ -91,6 +93,16 @@ writeChange(row, writeChange(row, 0, entry.key, entry.value, numbers), entry.key
 const chunk = new ChunkWriter(startOf({ encoded: Buffer.from('meta') }))
 chunk.add({ key: numberedKey(Prefix.Row, 1), value: row, present: 1 }, 0)
 
+const lease = { id: 7n, ttlMs: 1000, isOwn: true }
+const record = {
+  ...EMPTY_RECORD,
+  revision: 9,
+  changes: [{ ...entry, lease: 7n }],
+  leases: [lease],
+  endedLeases: [8n],
+}
+const following = { source: 'n1:7001', sourceId: entry.value, prefix: entry.key, copyingAfter: 0 }
+
 function changesIn(bytes: Bytes): unknown[] {
   const found = []
   const reader = new RowReader(bytes)
@@ -120,6 +132,13 @@ export const DECODERS: readonly Decoder[] = [
   onWire('decodeErrorDetail', decodeErrorDetail, [encodeErrorDetail(refusal)]),
   onWire('configurationCodec', (bytes) => configurationCodec.decode(bytes), [
     configurationCodec.encode(configuration),
+  ]),
+  onWire('recordedLease', recordedLease.decode, [recordedLease.encode(lease)]),
+  onWire('revisionRecord', revisionRecord.decode, [revisionRecord.encode(record)]),
+  onWire('mirroringState', mirroringState.decode, [mirroringState.encode({ ...NO_MIRRORING, following })]),
+  onWire('mirroringChange', mirroringChange.decode, [
+    mirroringChange.encode({ type: 'replay', records: [record] }),
+    mirroringChange.encode({ type: 'follow', ...following }),
   ]),
   onWire('rightsTable', rightsTable.decode, [rights.encoded]),
   onWire('Rights.decode', (bytes) => Rights.decode(bytes), [rights.encoded]),

@@ -1,6 +1,5 @@
 import type { KeyIndex } from '../index/key-index.ts'
 import { LookBack, type Replaced } from '../index/replaced.ts'
-import type { Lineage } from './lineage.ts'
 import { damaged, numberedKey, Prefix } from '../layout.ts'
 import type { NewRows } from '../rows/new-rows.ts'
 import type { RowDirectory } from '../rows/row-directory.ts'
@@ -17,7 +16,8 @@ export interface CursorParts {
   readonly directory: RowDirectory
   readonly rows: Rows
   readonly newRows: NewRows
-  readonly lineage: Lineage
+  /** The last part of a copy from another cluster: a new object for each. Its keys are not history. */
+  lastCopy(): { readonly revision: number }
   /** The store's revision. Changes after it belong to an entry that is being applied. */
   newest(): number
 }
@@ -35,18 +35,24 @@ export class ChangeCursor implements ChangeRead {
   #row = 0
   #position = 0
   /** The line of `replaced` for the next change. Each change has one, in the same order. */
-  #line: number
+  #line = 0
   /** The revision of the next change, at least. */
   #next = 0
-  #shown: number
+  #shown = 0
+  #lastCopy: object
 
   /**
    * @param revision the first one to show: after the compaction, and at most one after the newest
    * @param shown the number of its changes to pass over
    */
   constructor(parts: CursorParts, revision: number, shown: number) {
-    const { index, replaced, directory } = parts
     this.#parts = parts
+    this.#lastCopy = parts.lastCopy()
+    this.#seek(revision, shown)
+  }
+
+  #seek(revision: number, shown: number): void {
+    const { index, replaced, directory } = this.#parts
     this.#shown = shown
     this.#line = replaced.first(revision)
     if (shown > 0) this.#line = replaced.after(this.#line, shown)
@@ -56,8 +62,8 @@ export class ChangeCursor implements ChangeRead {
     }
     // Not always `revision`: an empty store has one, too, and so has a gap between two clusters.
     const first = replaced.line(this.#line)
-    this.#next = first.revision
-    const search = new LookBack({ index, replaced }, first.cell, this.#next)
+    this.#next = Math.min(first.revision, this.#parts.newest() + 1)
+    const search = new LookBack({ index, replaced }, first.cell, first.revision)
     let place = search.step()
     while (place === undefined) place = search.step()
     this.#row = directory.number(place >>> 4)
@@ -75,6 +81,7 @@ export class ChangeCursor implements ChangeRead {
   advance(maxBytes: number, take: TakeChange, before = Infinity): boolean {
     const { newRows, replaced, rows } = this.#parts
     const newest = this.#parts.newest()
+    this.#passCopy()
     let budget = maxBytes
     let isFirst = true
     for (; this.#row <= newRows.last; this.#row++, this.#position = 0) {
@@ -104,9 +111,17 @@ export class ChangeCursor implements ChangeRead {
   }
 
   skip(): number {
+    this.#passCopy()
     const count = this.#parts.replaced.countFrom(this.#line)
     if (count > 0) this.#goToEnd()
     return count
+  }
+
+  #passCopy(): void {
+    const copy = this.#parts.lastCopy()
+    if (copy === this.#lastCopy) return
+    this.#lastCopy = copy
+    this.#seek(copy.revision + 1, 0)
   }
 
   #goToEnd(): void {
@@ -117,9 +132,11 @@ export class ChangeCursor implements ChangeRead {
     this.#row = newRows.open ?? newRows.last + 1
   }
 
-  /** All changes of a revision were shown. */
+  /** All changes of a revision were shown. Skips the revisions that have none. */
   #endRevision(): void {
-    if (this.#shown > 0) this.#next = this.#parts.lineage.settled(this.#next) + 1
+    const { replaced } = this.#parts
+    const next = this.#line < replaced.end ? replaced.line(this.#line).revision : Infinity
+    this.#next = Math.min(next, this.#parts.newest() + 1)
     this.#shown = 0
   }
 }

@@ -1,7 +1,18 @@
 import { crc32 } from 'node:zlib'
 import { Reader, Writer } from '../../wire/protobuf.ts'
 
-/** A cluster whose state became that of another one: by a restore, or by `recover --force-new-cluster`. */
+/** A new cluster's revisions begin this far after the inherited ones if nothing else is asked for. See `Lineage`. */
+const REVISION_GAP = 2 ** 40
+
+/** The highest revision at which a cluster can begin. It leaves room for its own, and for another restore. */
+export const MAX_FIRST_REVISION = Number.MAX_SAFE_INTEGER - REVISION_GAP
+
+/** The revision at which the successor of a cluster begins: `wanted`, if that is possible. */
+export function revisionAfterGap(lastRevision: number, wanted: number): number {
+  return wanted > lastRevision && wanted <= MAX_FIRST_REVISION ? wanted : lastRevision + REVISION_GAP
+}
+
+/** A cluster whose state became that of another one: by a restore, a promotion, or `recover --force-new-cluster`. */
 export interface Ancestor {
   readonly clusterId: Uint8Array
   /** The last of its revisions that was inherited. */

@@ -1,4 +1,3 @@
-import { Lineage } from '../history/lineage.ts'
 import type { KeyIndex } from './key-index.ts'
 
 /** Lines are stored in pieces of this size, so that their memory can be freed piece by piece. */
@@ -11,12 +10,9 @@ interface Piece {
   readonly cells: Uint32Array
   readonly places: Uint32Array
   readonly older: Uint32Array
-  /**
-   * The ordinal of the revision of each line's change (see `Lineage`), less that of the piece's first line: each revision has
-   * at least one line.
-   */
-  readonly revisions: Uint16Array
-  readonly firstOrdinal: number
+  /** The revision of each line's change, less that of the first line. 16 bits are enough unless revisions were skipped. */
+  revisions: Uint16Array | Float64Array
+  readonly firstRevision: number
 }
 
 /** A change that was replaced by a newer one. */
@@ -35,7 +31,6 @@ export interface ReplacedChange {
  * After a compaction, the head of the queue tells which changes can be deleted.
  */
 export class Replaced {
-  readonly #lineage: Lineage
   #pieces: Piece[] = []
   /** The number of the first line in `#pieces`, a multiple of PIECE. */
   #start: number
@@ -43,8 +38,7 @@ export class Replaced {
   #end: number
 
   /** @param first the number of the first line */
-  constructor(first = 1, lineage = Lineage.NONE) {
-    this.#lineage = lineage
+  constructor(first = 1) {
     this.#start = first - (first % PIECE)
     this.#head = this.#end = first
   }
@@ -62,7 +56,7 @@ export class Replaced {
   /**
    * Notes what a change replaced.
    *
-   * @param revision the change's; the last one's or the next
+   * @param revision the change's; the last one's or a later one
    * @param older the key's newest line, as `push` returned it; 0 if there is none
    * @returns the line's number in 32 bits, for `older`
    */
@@ -75,21 +69,23 @@ export class Replaced {
 
   #write(cell: number, place: number, revision: number, older: number): void {
     const at = this.#end % PIECE
-    const ordinal = this.#lineage.ordinal(revision)
     if (at === 0 || this.#pieces.length === 0) {
       this.#pieces.push({
         cells: new Uint32Array(PIECE),
         places: new Uint32Array(PIECE),
         older: new Uint32Array(PIECE),
         revisions: new Uint16Array(PIECE),
-        firstOrdinal: ordinal,
+        firstRevision: revision,
       })
     }
     const piece = this.#pieces.at(-1)!
     piece.cells[at] = cell
     piece.places[at] = place
     piece.older[at] = older
-    piece.revisions[at] = ordinal - piece.firstOrdinal
+    const distance = revision - piece.firstRevision
+    if (distance > 0xffff && piece.revisions instanceof Uint16Array)
+      piece.revisions = new Float64Array(piece.revisions)
+    piece.revisions[at] = distance
     this.#end++
   }
 
@@ -125,7 +121,7 @@ export class Replaced {
     return {
       cell: piece.cells[at]!,
       place: piece.places[at]!,
-      revision: this.#lineage.revisionOf(piece.firstOrdinal + piece.revisions[at]!),
+      revision: piece.firstRevision + piece.revisions[at]!,
     }
   }
 

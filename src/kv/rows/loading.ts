@@ -50,7 +50,7 @@ class Loading {
     this.#revision = Math.max(Math.min(1, revision), compactedRevision)
     this.contents = {
       index: new KeyIndex(),
-      replaced: new Replaced(undefined, lineage),
+      replaced: new Replaced(),
       directory: new RowDirectory(),
       hash: new SetHash(),
       leases,
@@ -103,10 +103,11 @@ class Loading {
 
   /** A change after the compaction. They come in their order. */
   #addRecent(change: RowReader, place: number, storeKey: Uint8Array): void {
-    const { index, replaced, directory, lineage, compactedRevision } = this.contents
+    const { index, replaced, directory, compactedRevision } = this.contents
     const { cells } = index
     const { key, revision } = change
-    if (revision !== this.#revision && revision !== lineage.settled(this.#revision) + 1)
+    const maySkip = revision > this.#revision && revision <= this.#meta.mirroring.sparseUpTo
+    if (revision !== this.#revision && revision !== this.#settled + 1 && !maySkip)
       throw damaged(storeKey, `changes are missing before revision ${revision}`)
     this.#revision = revision
     let cell = index.find(key)
@@ -122,6 +123,12 @@ class Loading {
     cells.setReplaced(cell, line)
     if (cells.place(cell) !== 0) directory.setPresent(cells.place(cell), false)
     this.#adopt(cell, change, place)
+  }
+
+  /** The revision that the store may have reached without another change. */
+  get #settled(): number {
+    const { lineage, mirroring } = this.#meta
+    return lineage.settled(Math.max(this.#revision, mirroring.sparseUpTo))
   }
 
   /** Makes a change the newest one of its key. */
@@ -145,11 +152,10 @@ class Loading {
 
   /** Brings the index in its final form, and checks it. Yields now and then, for other work. */
   *finish(): Generator<void> {
-    const { index, directory, hash, leases, lineage, compactedRevision } = this.contents
+    const { index, directory, hash, leases, compactedRevision } = this.contents
     const { cells } = index
     const { revision, presentHash, rows } = this.#meta
-    if (lineage.settled(this.#revision) !== revision)
-      throw damaged(META_KEY, 'the newest changes are missing')
+    if (this.#settled !== revision) throw damaged(META_KEY, 'the newest changes are missing')
     if (directory.size !== rows) throw damaged(META_KEY, `there are ${directory.size} rows, not ${rows}`)
     for (const [cell, lease] of this.#leased) {
       if (!leases.attach(cell, cells.keyLength(cell), lease))

@@ -198,6 +198,7 @@ export function decodeSnapshotMeta(encoded: Uint8Array, format?: number): Snapsh
     featureLevel,
     rights,
     lineage,
+    mirroring: meta.mirroring,
     stateHash,
     encoded,
   }

@@ -1,5 +1,6 @@
 import type { PlacedConfiguration } from '../../raft/configuration.ts'
 import type { LogPosition } from '../../raft/types.ts'
+import type { Mirroring } from '../../wire/mirroring.ts'
 
 /** The description of a snapshot, which its receiver gets before the first chunk. */
 export interface SnapshotMeta {
@@ -16,6 +17,7 @@ export interface SnapshotMeta {
   readonly rights: { readonly checksum: number }
   /** The checksum of the clusters that this one continues. */
   readonly lineage: { readonly checksum: number }
+  readonly mirroring: Mirroring
   /** The set hash over everything that all replicas have in common at this position, in hexadecimal. */
   readonly stateHash: string
   /** All of this as bytes, for peers and files: the state store's sealed meta record. See `decodeSnapshotMeta`. */

@@ -1,12 +1,14 @@
 import type { Clock } from '../../clock.ts'
 import { DamagedDataError } from '../../errors.ts'
 import { Level } from '../../kv/feature-level.ts'
-import { Lineage } from '../../kv/history/lineage.ts'
+import { Lineage, MAX_FIRST_REVISION, revisionAfterGap } from '../../kv/history/lineage.ts'
 import { decodeMeta, encodeMeta, type Meta, META_KEY, Prefix, prefixBytes } from '../../kv/layout.ts'
 import type { StateChange } from '../../kv/types.ts'
 import type { LogPosition } from '../../raft/types.ts'
 import type { Disk } from '../disk.ts'
 import { LevelStateStore } from './level-state-store.ts'
+
+export { MAX_FIRST_REVISION }
 
 /**
  * A new cluster's log begins this far after the last entry of the state that it inherits. A session's id is the index of
@@ -15,12 +17,6 @@ import { LevelStateStore } from './level-state-store.ts'
  * would have to write 50,000 entries a second for 250 days to bridge the gap.
  */
 const INDEX_GAP = 2 ** 40
-
-/** A new cluster's revisions begin this far after the inherited ones if nothing else is asked for. See `Lineage`. */
-const REVISION_GAP = 2 ** 40
-
-/** The highest revision at which a cluster can begin. It leaves room for its own, and for another restore. */
-export const MAX_FIRST_REVISION = Number.MAX_SAFE_INTEGER - REVISION_GAP
 
 /** A clock that shows an earlier time than this, in milliseconds since 1970, was never set. Some machines start at 1970. */
 const EARLIEST_MS = Date.UTC(2026, 0)
@@ -90,14 +86,14 @@ async function makeOwn(store: LevelStateStore, path: string, from: Inheritance):
 /** The meta record of a new cluster's state, made from that of the old one. It has no sessions. */
 export function successorOf(meta: Meta, { clusterId, firstRevision = 0 }: Inheritance): Meta {
   const { applied, revision: lastRevision, lineage, featureLevel } = meta
-  const isPossible = firstRevision > lastRevision && firstRevision <= MAX_FIRST_REVISION
-  const revision = isPossible ? firstRevision : lastRevision + REVISION_GAP
+  const revision = revisionAfterGap(lastRevision, firstRevision)
   return {
     ...meta,
     applied: { ...applied, index: applied.index + INDEX_GAP },
     revision,
     lineage: new Lineage([...lineage.ancestors, { clusterId, lastRevision, firstRevision: revision }]),
     featureLevel: Math.max(featureLevel, Level.Lineage),
+    mirroring: { ...meta.mirroring, archive: undefined, following: undefined },
     sessionsHash: 0n,
     configuration: undefined,
   }

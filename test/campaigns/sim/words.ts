@@ -72,6 +72,7 @@ const KINDS: Readonly<Record<number, string>> = Object.freeze({
   [EntryKind.Time]: 'time',
   [EntryKind.FeatureLevel]: 'feature level',
   [EntryKind.Expiry]: 'expiry',
+  [EntryKind.Mirroring]: 'mirroring',
 })
 
 function describeEntry(entry: LogEntry): string {

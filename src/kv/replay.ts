@@ -1,0 +1,234 @@
+import { type ErrorDetail, invalid } from '../wire/error-detail.ts'
+import type { Mirroring, MirroringChange, MirroringChangeOf } from '../wire/mirroring.ts'
+import { WireError } from '../wire/protobuf.ts'
+import type { RecordedChange, RecordedLease, RevisionRecord } from '../wire/revision-record.ts'
+import { keyString } from '../wire/transaction.ts'
+import type { Compaction } from './history/compaction.ts'
+import { Lineage, MAX_FIRST_REVISION, revisionAfterGap } from './history/lineage.ts'
+import type { KeySpace } from './key-space.ts'
+import type { Leases } from './leases.ts'
+import type { LongWork } from './long-work.ts'
+import { Rights } from './rights.ts'
+
+/** The time to live of a lease that had ended before it could be recorded. */
+const ENDED_LEASE_MS = 1000
+
+/** The longest key that a node can be set to accept. */
+const LONGEST_KEY = 1024 * 1024
+
+interface ReplayParts {
+  readonly store: { revision: number; rights: Rights; mirroring: Mirroring }
+  readonly keys: KeySpace
+  readonly leases: Leases
+  readonly compaction: Compaction
+  readonly changesInTurn: number
+}
+
+/**
+ * Applies entries of kind MIRRORING: effects that were decided elsewhere, with the revisions that they got there. They come from
+ * another cluster or from files, so each entry is checked in full before it changes anything. A store that broke the rules of its
+ * history could not be loaded again.
+ */
+export class Replay {
+  readonly #parts: ReplayParts
+
+  constructor(parts: ReplayParts) {
+    this.#parts = parts
+  }
+
+  /** Applies the change of the entry at `index`. Returns its refusal, if it is refused. */
+  *apply(change: MirroringChange, index: number): LongWork<ErrorDetail | undefined> {
+    switch (change.type) {
+      case 'setArchive':
+        this.#set({ archive: change.archive })
+        return undefined
+      case 'replay':
+        return yield* this.#replay(change.records, index)
+      case 'follow':
+        return this.#follow(change)
+      case 'copy':
+        return this.#copy(change, index)
+      case 'promote':
+        return this.#promote(change)
+    }
+  }
+
+  *#replay(records: readonly RevisionRecord[], index: number): LongWork<ErrorDetail | undefined> {
+    const { store, keys, leases, changesInTurn } = this.#parts
+    const news = yield* this.#checked(records)
+    if ('code' in news) return news
+    let { revision, rights } = store
+    let count = 0
+    for (const record of news) {
+      revision = record.revision
+      for (const lease of record.leases) leases.adopt(lease, index)
+      for (const change of record.changes) {
+        if (++count % changesInTurn === 0) yield
+        if (change.value === undefined) keys.delete(keys.find(change.key), revision)
+        else this.#put({ ...change, value: change.value }, revision, revision, index)
+      }
+      for (const id of record.endedLeases) {
+        const lease = leases.find(id)
+        if (lease?.size === 0) leases.remove(lease)
+      }
+      if (record.rights !== undefined) rights = Rights.decode(record.rights)
+    }
+    store.revision = revision
+    store.rights = rights
+    if (store.mirroring.following !== undefined) this.#set({ sparseUpTo: revision })
+    return undefined
+  }
+
+  /** The records that the store lacks, or the reason why they do not continue its history. */
+  *#checked(records: readonly RevisionRecord[]): LongWork<RevisionRecord[] | ErrorDetail> {
+    const { store, keys, changesInTurn } = this.#parts
+    const { following } = store.mirroring
+    if (following?.copyingAfter !== undefined)
+      return invalid('changes cannot be replayed on an incomplete copy')
+    const news: RevisionRecord[] = []
+    const changed = new Map<string, { readonly revision: number; readonly exists: boolean }>()
+    let whole = store.revision
+    let unfinished: RevisionRecord | undefined
+    let count = 0
+    for (const record of records) {
+      const { revision, changes, offset } = record
+      const refused = (why: string): ErrorDetail => invalid(`revision ${revision} cannot be replayed: ${why}`)
+      if (revision < whole || (revision === whole && (offset + changes.length > 0 || record.more))) continue
+      const expected = unfinished === undefined ? 0 : unfinished.offset + unfinished.changes.length
+      if (offset !== expected || revision !== (unfinished ?? record).revision)
+        return refused('a part is missing')
+      const isNext = revision === whole + Math.sign(offset + changes.length)
+      if (revision > MAX_FIRST_REVISION || (!isNext && following === undefined))
+        return refused(`the store is at ${whole}`)
+      if (!record.leases.every(isLease) || !areRights(record.rights))
+        return refused('its leases or users are invalid')
+      for (const change of changes) {
+        if (++count % changesInTurn === 0) yield
+        if (!isChange(change, revision)) return refused('a change is invalid')
+        const name = keyString(change.key)
+        const before = changed.get(name)
+        const exists = change.value !== undefined
+        if (before?.revision === revision) return refused('it changes a key twice')
+        if (!exists && !(before?.exists ?? keys.find(change.key) !== 0))
+          return refused('it deletes a key that does not exist')
+        changed.set(name, { revision, exists })
+      }
+      unfinished = record.more ? record : undefined
+      if (!record.more) whole = revision
+      news.push(record)
+    }
+    return unfinished === undefined
+      ? news
+      : invalid(`the last part of revision ${unfinished.revision} is missing`)
+  }
+
+  #follow({ source, sourceId, prefix }: MirroringChangeOf<'follow'>): ErrorDetail | undefined {
+    const { revision, mirroring } = this.#parts.store
+    const { following } = mirroring
+    if (following === undefined && revision > 1)
+      return invalid(
+        'this cluster has been written to, so it cannot take the revisions of another: start a new one',
+      )
+    if (following !== undefined && Buffer.compare(prefix, following.prefix) !== 0)
+      return invalid('this cluster follows another prefix: give the same one, or start a new cluster')
+    this.#set({ following: { copyingAfter: 0, ...following, source, sourceId, prefix } })
+    return undefined
+  }
+
+  /**
+   * Copied keys keep their old revisions, so they go below the compaction, where order does not matter. There, the change of a key
+   * with the highest revision counts. So each must be newer than any that is stored of its key, forgotten deletions included.
+   */
+  #copy(copy: MirroringChangeOf<'copy'>, index: number): ErrorDetail | undefined {
+    const { store, keys, leases, compaction } = this.#parts
+    const { following } = store.mirroring
+    if (following === undefined) return notFollowing()
+    const { revision, entries, deleted } = copy
+    const after = following.copyingAfter ?? store.revision
+    const revisionOf = (key: Uint8Array): number | undefined => {
+      const cell = keys.find(key)
+      return cell === 0 ? undefined : keys.revision(cell)
+    }
+    const names = [...entries.map(({ key }) => key), ...deleted].map(keyString)
+    const fits =
+      revision >= store.revision &&
+      revision <= MAX_FIRST_REVISION &&
+      new Set(names).size === names.length &&
+      copy.leases.every(isLease) &&
+      entries.every((entry) => isChange(entry, entry.modRevision) && entry.modRevision <= revision) &&
+      entries.every(({ key, modRevision }) => modRevision > Math.max(after, revisionOf(key) ?? 0)) &&
+      deleted.every((key) => (revisionOf(key) ?? Infinity) < revision)
+    if (!fits)
+      return invalid(`the keys of the source at revision ${revision} do not continue this cluster's history`)
+    for (const lease of copy.leases) leases.adopt(lease, index)
+    for (const entry of entries) this.#put(entry, entry.modRevision, revision, index)
+    for (const key of deleted) keys.delete(keys.find(key), revision)
+    keys.copied(revision)
+    compaction.moveTo(revision, revision)
+    store.revision = revision
+    const copyingAfter = copy.isLast ? undefined : deleted.length > 0 ? revision : after
+    this.#set({ following: { ...following, copyingAfter }, sparseUpTo: revision })
+    return undefined
+  }
+
+  #promote({ firstRevision: wanted, force }: MirroringChangeOf<'promote'>): ErrorDetail | undefined {
+    const { store, keys } = this.#parts
+    const { following } = store.mirroring
+    if (following === undefined) return notFollowing()
+    if (following.copyingAfter !== undefined && !force)
+      return invalid(
+        'the copy is incomplete, so keys may be missing or outdated: wait, or accept that with --force',
+      )
+    const lastRevision = store.revision
+    const firstRevision = revisionAfterGap(lastRevision, wanted)
+    if (firstRevision > MAX_FIRST_REVISION) return invalid(`no revisions are left after ${lastRevision}`)
+    const ancestor = { clusterId: following.sourceId, lastRevision, firstRevision }
+    keys.lineage = new Lineage([...keys.lineage.ancestors, ancestor])
+    store.revision = firstRevision
+    this.#set({ following: undefined })
+    return undefined
+  }
+
+  #put(
+    change: RecordedChange & { readonly value: Uint8Array },
+    revision: number,
+    storeRevision: number,
+    index: number,
+  ): void {
+    const { keys, leases } = this.#parts
+    const { key, value, createRevision, version, lease } = change
+    if (lease !== 0n && leases.find(lease) === undefined)
+      leases.adopt({ id: lease, ttlMs: ENDED_LEASE_MS, isOwn: true }, index)
+    keys.put(key, value, storeRevision, lease, { revision, createRevision, version, lease })
+  }
+
+  #set(change: Partial<Mirroring>): void {
+    const { store } = this.#parts
+    store.mirroring = { ...store.mirroring, ...change }
+  }
+}
+
+function notFollowing(): ErrorDetail {
+  return invalid('this cluster follows no other')
+}
+
+function isChange({ key, value, createRevision, version }: RecordedChange, revision: number): boolean {
+  if (key.length === 0 || key.length > LONGEST_KEY) return false
+  return (
+    value === undefined || (createRevision > 0 && version > 0 && version <= revision - createRevision + 1)
+  )
+}
+
+function isLease({ id, ttlMs }: RecordedLease): boolean {
+  return id !== 0n && ttlMs > 0
+}
+
+function areRights(encoded: Uint8Array | undefined): boolean {
+  try {
+    if (encoded !== undefined) Rights.decode(encoded)
+    return true
+  } catch (error) {
+    if (error instanceof WireError) return false
+    throw error
+  }
+}

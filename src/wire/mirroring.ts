@@ -1,0 +1,147 @@
+import {
+  bool,
+  bytes,
+  list,
+  message,
+  type MessageType,
+  optional,
+  ownBytes,
+  string,
+  uint,
+  union,
+} from './codec.ts'
+import { leaseId } from './leases.ts'
+import {
+  anyNumber,
+  type RecordedLease,
+  recordedLease,
+  type RevisionRecord,
+  revisionRecord,
+} from './revision-record.ts'
+import type { KeyEntry } from './types.ts'
+
+/** The archive that a cluster keeps. */
+export interface ArchiveSettings {
+  /** A folder or `s3://bucket/path`, without credentials. */
+  readonly location: string
+  /** This cluster's own folder there. */
+  readonly folder: string
+  readonly lagMs: number
+  readonly keepMs: number
+}
+
+/** The cluster that a standby follows. */
+export interface FollowSettings {
+  /** Its endpoints, separated by commas. */
+  readonly source: string
+  /** Its cluster id. */
+  readonly sourceId: Uint8Array
+  readonly prefix: Uint8Array
+}
+
+/** The state of a standby. */
+export interface Following extends FollowSettings {
+  /** Set while a copy is incomplete: the store has every key whose last change was at or before this revision. */
+  readonly copyingAfter: number | undefined
+}
+
+/** The replicated state about copies of the store, to an archive or from another cluster. */
+export interface Mirroring {
+  readonly archive: ArchiveSettings | undefined
+  readonly following: Following | undefined
+  /** Revisions up to this one may have no changes, because those of the source were outside the prefix. */
+  readonly sparseUpTo: number
+}
+
+/** The state of a cluster that has never used either. Its encoding is empty. */
+export const NO_MIRRORING: Mirroring = Object.freeze({
+  archive: undefined,
+  following: undefined,
+  sparseUpTo: 0,
+})
+
+/** The data of a log entry of kind MIRRORING. Only nodes propose these. */
+export type MirroringChange =
+  | { readonly type: 'setArchive'; readonly archive: ArchiveSettings | undefined }
+  /** Applies whole revisions, and skips those that the store has. */
+  | { readonly type: 'replay'; readonly records: readonly RevisionRecord[] }
+  /** Makes a new cluster a standby, or tells a standby where its source is now. */
+  | ({ readonly type: 'follow' } & FollowSettings)
+  /** A part of the source's keys as of `revision`. Parts with `deleted` keys come after all `entries`. */
+  | {
+      readonly type: 'copy'
+      readonly revision: number
+      readonly entries: readonly KeyEntry[]
+      readonly leases: readonly RecordedLease[]
+      readonly deleted: readonly Uint8Array[]
+      readonly isLast: boolean
+    }
+  /** Makes a standby writable. `force`: even with an incomplete copy. */
+  | { readonly type: 'promote'; readonly firstRevision: number; readonly force: boolean }
+
+/** The change of one type. */
+export type MirroringChangeOf<Type> = Extract<MirroringChange, { readonly type: Type }>
+
+const archive = message<ArchiveSettings>({
+  location: [1, string],
+  folder: [2, string],
+  lagMs: [3, uint],
+  keepMs: [4, uint],
+})
+
+const FOLLOW = { source: [1, string], sourceId: [2, ownBytes], prefix: [3, ownBytes] } as const
+
+/** The codec for the state. */
+export const mirroringState: MessageType<Mirroring> = message<Mirroring>({
+  archive: [1, optional(archive)],
+  following: [2, optional(message<Following>({ ...FOLLOW, copyingAfter: [4, optional(uint)] }))],
+  sparseUpTo: [3, uint],
+})
+
+const entry = message<KeyEntry>({
+  key: [1, bytes],
+  value: [2, bytes],
+  createRevision: [3, uint],
+  modRevision: [4, uint],
+  version: [5, uint],
+  lease: [6, leaseId],
+})
+
+const setArchive = message<MirroringChangeOf<'setArchive'>>({
+  type: 'setArchive',
+  archive: [1, optional(archive)],
+})
+
+const replay = message<MirroringChangeOf<'replay'>>({
+  type: 'replay',
+  records: [1, list(revisionRecord, 'records', anyNumber)],
+})
+
+const follow = message<MirroringChangeOf<'follow'>>({ type: 'follow', ...FOLLOW })
+
+const copy = message<MirroringChangeOf<'copy'>>({
+  type: 'copy',
+  revision: [1, uint],
+  entries: [2, list(entry, 'entries', anyNumber)],
+  leases: [3, list(recordedLease, 'leases', anyNumber)],
+  deleted: [4, list(bytes, 'keys', anyNumber)],
+  isLast: [5, bool],
+})
+
+const promote = message<MirroringChangeOf<'promote'>>({
+  type: 'promote',
+  firstRevision: [1, uint],
+  force: [2, bool],
+})
+
+/** The codec for a change. */
+export const mirroringChange: MessageType<MirroringChange> = union<MirroringChange>({
+  fields: {
+    setArchive: [1, setArchive],
+    replay: [2, replay],
+    follow: [3, follow],
+    copy: [4, copy],
+    promote: [5, promote],
+  },
+  needed: 'an entry has no change of mirroring that this version knows',
+})
