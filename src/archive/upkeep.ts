@@ -88,6 +88,12 @@ export async function prune(archive: Archive, nowMs: number, keepMs: number): Pr
   const needless = [...old, ...segments.filter(isReplaced)]
   if (needless.length === 0) return
   const parts = partsOf(archive.readBase(kept), `${archive.store.location}/${kept.name}`)
-  while (!(await parts.next()).done);
+  try {
+    while (!(await parts.next()).done);
+  } catch (error) {
+    // Another writer has pruned further.
+    if (error instanceof MissingObjectError) return
+    throw error
+  }
   for (const { name } of needless) await archive.store.delete(name)
 }

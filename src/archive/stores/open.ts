@@ -1,16 +1,14 @@
 import { InvalidArgumentError } from '../../errors.ts'
 import { FolderStore } from './folder-store.ts'
 import type { ObjectStore } from './object-store.ts'
-
-export interface StoreOptions {
-  /** The variables that say how to reach S3; by default, those of the process. */
-  readonly env?: NodeJS.ProcessEnv
-  /** Ends all requests to S3, now and later. */
-  readonly signal?: AbortSignal
-}
+import type { S3Options } from './s3-bucket.ts'
 
 /** Opens `s3://bucket/path` or a folder, without touching it yet. Throws InvalidArgumentError for anything else. */
-export async function openStore(location: string, options: StoreOptions = {}): Promise<ObjectStore> {
+export async function openStore(location: string, options: S3Options = {}): Promise<ObjectStore> {
+  if (location.startsWith('s3://')) {
+    const { S3Store } = await import('./s3-store.ts')
+    return new S3Store(location, options)
+  }
   // The location is not repeated: a URL may have a password in it.
   if (location === '' || /^[a-z][a-z\d+.-]+:\/|\0/i.test(location))
     throw new InvalidArgumentError(

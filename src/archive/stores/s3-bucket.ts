@@ -1,0 +1,162 @@
+import { subtle } from 'node:crypto'
+import http, { type IncomingHttpHeaders } from 'node:http'
+import https, { type RequestOptions } from 'node:https'
+import { AwsV4Signer } from 'aws4fetch'
+import { XMLParser } from 'fast-xml-parser'
+import { systemClock, type Clock } from '../../clock.ts'
+import { AbortedError, InvalidArgumentError, PermissionDeniedError, UnavailableError } from '../../errors.ts'
+import { s3Settings, type S3Settings } from './s3-settings.ts'
+
+export interface S3Options {
+  /** The variables that say how to reach S3; by default, those of the process. */
+  readonly env?: NodeJS.ProcessEnv
+  /** Ends all requests to S3, now and later. */
+  readonly signal?: AbortSignal
+  /** A request fails once nothing was sent or received for this long. */
+  readonly silenceMs?: number
+  readonly clock?: Clock
+}
+
+export interface S3Request {
+  readonly query?: Readonly<Record<string, string>>
+  readonly headers?: Readonly<Record<string, string>>
+  readonly body?: Buffer<ArrayBuffer>
+  /** The codes of S3's errors that the caller handles. */
+  readonly expected?: readonly string[]
+}
+
+export interface S3Response {
+  readonly status: number
+  readonly headers: IncomingHttpHeaders
+  readonly body: Buffer
+  /** The code of the error, if it is one. */
+  readonly code: string | undefined
+}
+
+const SILENCE_MS = 20_000
+const RETRY_PAUSES_MS = [100, 400, 1000]
+
+/** Sends signed requests to a bucket, repeats them after passing failures, and explains the others. */
+export class S3Bucket {
+  readonly #name: string
+  readonly #options: S3Options
+
+  constructor(name: string, options: S3Options) {
+    this.#name = name
+    this.#options = options
+  }
+
+  async send(method: string, key: string, request: S3Request = {}): Promise<S3Response> {
+    const { clock = systemClock({ keepAlive: true }) } = this.#options
+    for (const pauseMs of RETRY_PAUSES_MS) {
+      try {
+        return await this.#sendOnce(method, key, request)
+      } catch (error) {
+        if (!(error instanceof UnavailableError)) throw error
+      }
+      await new Promise<void>((resolve) => clock.after(pauseMs, resolve))
+    }
+    return this.#sendOnce(method, key, request)
+  }
+
+  async #sendOnce(method: string, key: string, request: S3Request): Promise<S3Response> {
+    const { env = process.env, signal, silenceMs = SILENCE_MS } = this.#options
+    const { body = Buffer.alloc(0), query = {}, expected = [] } = request
+    // Read for each request, so that renewed credentials need no restart.
+    const settings = await s3Settings(env)
+    const url = new URL(
+      `${bucketUrl(this.#name, settings)}/${key.split('/').map(encodeURIComponent).join('/')}`,
+    )
+    url.search = String(new URLSearchParams(query)).replaceAll('+', '%20')
+    // With this, the server refuses a body that was damaged on its way.
+    const sha256 = Buffer.from(await subtle.digest('SHA-256', body)).toString('hex')
+    const { credentials, region, ca } = settings
+    const headers = { ...request.headers, 'x-amz-content-sha256': sha256 }
+    const signed = await new AwsV4Signer({
+      ...credentials,
+      service: 's3',
+      region,
+      method,
+      url: url.href,
+      headers,
+    }).sign()
+    const options = { method, headers: Object.fromEntries(signed.headers), ca, signal, timeout: silenceMs }
+    const response = await exchange(url, options, body).catch((error: NodeJS.ErrnoException) => {
+      if (signal?.aborted) throw new AbortedError('The request to S3 was cancelled.')
+      throw new UnavailableError(
+        `S3 at ${url.origin} cannot be reached (${error.message || error.code}). Check the network and AWS_ENDPOINT_URL.`,
+      )
+    })
+    if (response.code === undefined || expected.includes(response.code)) return response
+    throw refusal(
+      `S3 at ${url.origin} answers ${response.code} to ${method} s3://${this.#name}/${key}.`,
+      response,
+      region,
+    )
+  }
+}
+
+/** Makes the URL of a bucket. Amazon wants the name in the host, unless its certificate cannot match that. */
+export function bucketUrl(
+  name: string,
+  { endpoint, region }: Pick<S3Settings, 'endpoint' | 'region'>,
+): string {
+  if (endpoint !== undefined) return `${endpoint.href.replace(/\/$/, '')}/${name}`
+  const host = `s3.${region}.amazonaws.com${region.startsWith('cn-') ? '.cn' : ''}`
+  return /^[a-z\d-]+$/.test(name) ? `https://${name}.${host}` : `https://${host}/${name}`
+}
+
+/** Parses a document whose root has this name; undefined if it is something else. */
+export function documentIn<T>(body: Buffer, root: string): Partial<T> | undefined {
+  const isArray = (name: string): boolean => name === 'Contents' || name === 'CommonPrefixes'
+  try {
+    const parser = new XMLParser({ parseTagValue: false, isArray, stopNodes: ['*.ETag'] })
+    return (parser.parse(body) as Record<string, T>)[root]
+  } catch {
+    return undefined
+  }
+}
+
+function exchange(url: URL, options: RequestOptions, content: Buffer): Promise<S3Response> {
+  return new Promise((resolve, reject) => {
+    const request = (url.protocol === 'http:' ? http : https).request(url, options, (response) => {
+      const { statusCode: status = 0, headers } = response
+      response
+        .toArray()
+        .then((pieces: Buffer[]) => {
+          const body = Buffer.concat(pieces)
+          // The completion of an upload can fail after its status 200 was sent.
+          const error =
+            status >= 300 || options.method === 'POST'
+              ? documentIn<{ Code: string }>(body, 'Error')
+              : undefined
+          const code = error || status >= 300 ? (wordIn(error?.Code) ?? `HTTP ${status}`) : undefined
+          resolve({ status, headers, body, code })
+        })
+        .catch(reject)
+    })
+    request.on('timeout', () => request.destroy(new Error(`silent for ${options.timeout} ms`)))
+    request.on('error', reject).end(content)
+  })
+}
+
+/** Leaves out the server's own words, which may quote the credentials. */
+function refusal(problem: string, { status, code, headers, body }: S3Response, region: string): Error {
+  const wanted = wordIn(
+    headers['x-amz-bucket-region'] ?? documentIn<{ Region: string }>(body, 'Error')?.Region,
+  )
+  if (status >= 500 || [200, 408, 429].includes(status) || code === 'RequestTimeout')
+    return new UnavailableError(`${problem} Try again later.`)
+  if (code === 'NoSuchBucket') return new InvalidArgumentError(`${problem} Create the bucket first.`)
+  if (wanted !== undefined && wanted !== region)
+    return new InvalidArgumentError(`${problem} Set AWS_REGION to ${wanted}.`)
+  if (code === 'RequestTimeTooSkewed')
+    return new PermissionDeniedError(`${problem} Set this machine's clock.`)
+  if (status === 401 || status === 403 || code === 'ExpiredToken' || code === 'InvalidToken')
+    return new PermissionDeniedError(`${problem} Check the credentials, and their rights to the bucket.`)
+  return new InvalidArgumentError(`${problem} Check the bucket's name, AWS_ENDPOINT_URL and AWS_REGION.`)
+}
+
+function wordIn(value: unknown): string | undefined {
+  return typeof value === 'string' && /^[\w.-]{1,64}$/.test(value) ? value : undefined
+}

@@ -1,0 +1,89 @@
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { parse } from 'ini'
+import { InvalidArgumentError, PermissionDeniedError } from '../../errors.ts'
+
+export interface S3Settings {
+  readonly credentials: Credentials
+  readonly region: string
+  /** Undefined for Amazon's own. */
+  readonly endpoint: URL | undefined
+  /** The authorities to trust instead of the usual ones, as PEM. */
+  readonly ca: string | undefined
+}
+
+interface Credentials {
+  readonly accessKeyId: string
+  readonly secretAccessKey: string
+  readonly sessionToken?: string
+}
+
+type Profile = Readonly<Record<string, string | undefined>>
+
+/** Reads the variables and files of Amazon's tools. Asks nobody on the network, and puts no secret into an error. */
+export async function s3Settings(env: NodeJS.ProcessEnv): Promise<S3Settings> {
+  const name = env.AWS_PROFILE || 'default'
+  const read = (path: string | undefined, usual: string): Promise<string> | string => {
+    if (path) return namedFile(path)
+    // A service may be barred from its home.
+    return env.HOME ? readFile(join(env.HOME, '.aws', usual), 'utf8').catch(() => '') : ''
+  }
+  const profile = {
+    ...sectionOf(await read(env.AWS_CONFIG_FILE, 'config'), name === 'default' ? name : `profile ${name}`),
+    ...sectionOf(await read(env.AWS_SHARED_CREDENTIALS_FILE, 'credentials'), name),
+  }
+  const region = env.AWS_REGION || env.AWS_DEFAULT_REGION || profile.region || 'us-east-1'
+  if (!/^[\w-]+$/.test(region)) throw new InvalidArgumentError('AWS_REGION must be a name such as eu-west-1.')
+  const endpoint = env.AWS_ENDPOINT_URL_S3 || env.AWS_ENDPOINT_URL || profile.endpoint_url
+  const ca = env.AWS_CA_BUNDLE || profile.ca_bundle
+  return {
+    credentials: credentialsOf(env, profile, name),
+    region,
+    endpoint: endpoint ? endpointOf(endpoint) : undefined,
+    ca: ca ? await namedFile(ca) : undefined,
+  }
+}
+
+function credentialsOf(env: NodeJS.ProcessEnv, profile: Profile, name: string): Credentials {
+  const values = env.AWS_ACCESS_KEY_ID
+    ? [env.AWS_ACCESS_KEY_ID, env.AWS_SECRET_ACCESS_KEY, env.AWS_SESSION_TOKEN]
+    : [profile.aws_access_key_id, profile.aws_secret_access_key, profile.aws_session_token]
+  const [accessKeyId, secretAccessKey, sessionToken] = values.map((value) => value?.trim())
+  if (!accessKeyId || !secretAccessKey) {
+    throw new PermissionDeniedError(
+      'There are no credentials for S3. Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ' +
+        `or put them into the profile "${name}" of ~/.aws/credentials.`,
+    )
+  }
+  // These two go into headers, and the error for a bad header would quote them.
+  if (/[^ -~]/.test(accessKeyId + (sessionToken ?? '')))
+    throw new PermissionDeniedError(
+      'The credentials for S3 hold a line break or another stray character. Remove it.',
+    )
+  return { accessKeyId, secretAccessKey, ...(sessionToken ? { sessionToken } : {}) }
+}
+
+function endpointOf(text: string): URL {
+  if (/^https?:\/\/[^@?#]+$/.test(text) && URL.canParse(text)) return new URL(text)
+  throw new InvalidArgumentError(
+    'AWS_ENDPOINT_URL must be a URL such as https://s3.example.com, without a user or password.',
+  )
+}
+
+function sectionOf(text: string, name: string): Profile {
+  type Sections = Record<string, unknown> | undefined
+  // The parser nests sections at each dot in their names.
+  const section = name.split('.').reduce<Sections>((outer, part) => outer?.[part] as Sections, parse(text))
+  return Object.fromEntries(
+    Object.entries(section ?? {}).filter((entry): entry is [string, string] => typeof entry[1] === 'string'),
+  )
+}
+
+function namedFile(path: string): Promise<string> {
+  return readFile(path, 'utf8').catch((cause: NodeJS.ErrnoException) => {
+    throw new InvalidArgumentError(
+      `The settings for S3 name the file ${path}, which cannot be read (${cause.code}).`,
+      { cause },
+    )
+  })
+}

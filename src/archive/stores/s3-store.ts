@@ -1,0 +1,148 @@
+import { posix } from 'node:path'
+import { unescape } from 'node:querystring'
+import { InvalidArgumentError } from '../../errors.ts'
+import { MissingObjectError, type Content, type ObjectStore, type StoredObject } from './object-store.ts'
+import { documentIn, S3Bucket, type S3Options, type S3Response } from './s3-bucket.ts'
+
+/** Objects travel in parts of this size. That bounds the memory, and the loss when a connection breaks. */
+const PART_BYTES = 8 * 1024 * 1024
+
+/** A page is parsed in one turn of the leader's event loop. */
+const PAGE_KEYS = 250
+
+interface Page {
+  readonly Contents: readonly { readonly Key: string; readonly Size: string }[]
+  readonly CommonPrefixes: readonly { readonly Prefix: string }[]
+  readonly NextContinuationToken: string
+}
+
+/** Objects under a path in a bucket of S3, or of a compatible store. */
+export class S3Store implements ObjectStore {
+  readonly location: string
+  readonly #bucket: S3Bucket
+  /** Empty, or ends in a slash. */
+  readonly #prefix: string
+
+  constructor(location: string, options: S3Options) {
+    const [bucket = '', ...rest] = location.slice('s3://'.length).split('/')
+    const path = rest.filter((name) => name !== '')
+    if (!/^[a-z\d][\w.-]*$/i.test(bucket) || path.some((name) => /^\.\.?$|[?\p{Cc}]/u.test(name))) {
+      throw new InvalidArgumentError(
+        'Write the archive as s3://BUCKET/PATH. The server goes into AWS_ENDPOINT_URL, ' +
+          'and the credentials into AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.',
+      )
+    }
+    this.location = `s3://${[bucket, ...path].join('/')}`
+    this.#bucket = new S3Bucket(bucket, options)
+    this.#prefix = path.map((name) => `${name}/`).join('')
+  }
+
+  async put(name: string, content: Content): Promise<void> {
+    const key = this.#prefix + name
+    const parts: string[] = []
+    let uploadId = ''
+    try {
+      for await (const body of partsOf(content)) {
+        if (parts.length === 0 && body.length < PART_BYTES)
+          return void (await this.#bucket.send('PUT', key, { body }))
+        uploadId ||= await this.#beginUpload(key)
+        const partNumber = String(parts.length + 1)
+        const { headers } = await this.#bucket.send('PUT', key, { query: { partNumber, uploadId }, body })
+        parts.push(`<Part><PartNumber>${partNumber}</PartNumber><ETag>${headers.etag}</ETag></Part>`)
+      }
+      const body = Buffer.from(`<CompleteMultipartUpload>${parts.join('')}</CompleteMultipartUpload>`)
+      const headers = { 'content-type': 'application/xml' }
+      this.#document(
+        await this.#bucket.send('POST', key, { query: { uploadId }, headers, body }),
+        'CompleteMultipartUploadResult',
+      )
+    } catch (error) {
+      // The parts of an upload cost money until it is aborted.
+      if (uploadId) await this.#bucket.send('DELETE', key, { query: { uploadId } }).catch(() => {})
+      throw error
+    }
+  }
+
+  async *get(name: string): AsyncGenerator<Uint8Array> {
+    for (let at = 0, size = Infinity; at < size;) {
+      const { code, headers, body } = await this.#bucket.send('GET', this.#prefix + name, {
+        headers: { range: `bytes=${at}-${at + PART_BYTES - 1}` },
+        expected: ['NoSuchKey', 'InvalidRange'],
+      })
+      if (code === 'NoSuchKey') throw new MissingObjectError(this, name)
+      if (code === 'InvalidRange' || body.length === 0) return
+      yield body
+      at += body.length
+      size = Number(headers['content-range']?.split('/')[1] ?? at)
+    }
+  }
+
+  async list(folder: string): Promise<StoredObject[]> {
+    const objects: StoredObject[] = []
+    for await (const { Contents = [] } of this.#pages(folder))
+      for (const { Key, Size } of Contents)
+        objects.push({ name: posix.join(folder, lastNameOf(Key)), bytes: Number(Size) })
+    return objects
+  }
+
+  async folders(): Promise<string[]> {
+    const names: string[] = []
+    for await (const { CommonPrefixes = [] } of this.#pages(''))
+      names.push(...CommonPrefixes.map(({ Prefix }) => lastNameOf(Prefix)))
+    return names
+  }
+
+  async delete(name: string): Promise<void> {
+    await this.#bucket.send('DELETE', this.#prefix + name, { expected: ['NoSuchKey'] })
+  }
+
+  async #beginUpload(key: string): Promise<string> {
+    const response = await this.#bucket.send('POST', key, { query: { uploads: '' } })
+    return this.#document<{ UploadId: string }>(response, 'InitiateMultipartUploadResult').UploadId!
+  }
+
+  async *#pages(folder: string): AsyncGenerator<Partial<Page>> {
+    const prefix = this.#prefix + (folder && `${folder}/`)
+    const query: Record<string, string> = {
+      'list-type': '2',
+      'encoding-type': 'url',
+      'max-keys': String(PAGE_KEYS),
+      delimiter: '/',
+      prefix,
+    }
+    for (;;) {
+      const page = this.#document<Page>(await this.#bucket.send('GET', '', { query }), 'ListBucketResult')
+      yield page
+      if (!page.NextContinuationToken) return
+      query['continuation-token'] = page.NextContinuationToken
+    }
+  }
+
+  #document<T>({ body }: S3Response, root: string): Partial<T> {
+    const document = documentIn<T>(body, root)
+    if (document !== undefined) return document
+    throw new InvalidArgumentError(
+      `The server of ${this.location} does not answer as S3 does. Check AWS_ENDPOINT_URL.`,
+    )
+  }
+}
+
+/** Cuts content into at least one part. All but the last have the same size, as some stores demand. */
+async function* partsOf(content: Content): AsyncGenerator<Buffer<ArrayBuffer>> {
+  let pieces: Uint8Array[] = []
+  let bytes = 0
+  for await (const piece of content) {
+    pieces.push(piece)
+    bytes += piece.length
+    while (bytes > PART_BYTES) {
+      yield Buffer.concat(pieces, PART_BYTES)
+      bytes -= PART_BYTES
+      pieces = [piece.subarray(-bytes)]
+    }
+  }
+  yield Buffer.concat(pieces)
+}
+
+function lastNameOf(encodedKey: string): string {
+  return posix.basename(unescape(encodedKey.replaceAll('+', ' ')))
+}

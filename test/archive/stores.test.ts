@@ -1,0 +1,159 @@
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { readdirSync, statSync, utimesSync, writeFileSync } from 'node:fs'
+import { createServer, type RequestListener } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import { buffer } from 'node:stream/consumers'
+import { describe, it, type TestContext } from 'node:test'
+import { inspect } from 'node:util'
+import type { ObjectStore } from '../../src/archive/stores/object-store.ts'
+import { openStore } from '../../src/archive/stores/open.ts'
+import { bucketUrl, type S3Options } from '../../src/archive/stores/s3-bucket.ts'
+import { s3Settings } from '../../src/archive/stores/s3-settings.ts'
+import { systemClock, type Clock } from '../../src/clock.ts'
+import { temporaryFolder } from '../support/temporary-folder.ts'
+import { STORE_CONTRACT } from './store-contract.ts'
+
+const KEYS = {
+  AWS_ACCESS_KEY_ID: 'hush-id',
+  AWS_SECRET_ACCESS_KEY: 'hush-key',
+  AWS_SESSION_TOKEN: 'hush-token',
+}
+
+/** Expects an error that gives no secret away. */
+function refused(attempt: Promise<unknown>, code: string, message: RegExp): Promise<void> {
+  return assert.rejects(attempt, (error: NodeJS.ErrnoException) => {
+    assert.match(error.message, message)
+    assert.doesNotMatch(inspect(error), /hush/)
+    return error.code === code
+  })
+}
+
+describe('a folder as an object store', () => {
+  for (const [name, check] of Object.entries(STORE_CONTRACT))
+    it(name, async () => check(await openStore(join(temporaryFolder(), 'new'))))
+
+  it('is private, and removes what a crash left long ago', async () => {
+    const store = await openStore(temporaryFolder())
+    await store.put('a/b', [])
+    assert.deepEqual(
+      ['a', 'a/b'].map((name) => statSync(join(store.location, name)).mode & 0o077),
+      [0, 0],
+    )
+    const unfinished = join(store.location, 'a', '.unfinished')
+    for (const name of ['old', 'growing']) writeFileSync(join(unfinished, name), '')
+    utimesSync(join(unfinished, 'old'), 1, 1)
+    await store.put('a/c', [])
+    assert.deepEqual(readdirSync(unfinished), ['growing'])
+    await refused(store.put('a/b/c', []), 'INVALID_ARGUMENT', /A file is in the way/)
+  })
+})
+
+describe('S3 as an object store', () => {
+  async function storeAt(
+    t: TestContext,
+    answer: RequestListener,
+    options: S3Options = {},
+  ): Promise<ObjectStore> {
+    const server = createServer((request, response) =>
+      request.resume().on('end', () => answer(request, response)),
+    )
+    await once(server.listen(0, '127.0.0.1'), 'listening')
+    t.after(() => server.close().closeAllConnections())
+    const env = { ...KEYS, AWS_ENDPOINT_URL: `http://127.0.0.1:${(server.address() as AddressInfo).port}` }
+    const clock: Clock = { ...systemClock(), after: (_, run) => systemClock().after(0, run) }
+    return openStore('s3://bucket/path', { env, clock, ...options })
+  }
+
+  it('asks again after a busy server and a broken answer', async (t) => {
+    const tokens: unknown[] = []
+    const store = await storeAt(t, (request, response) => {
+      tokens.push(request.headers['x-amz-security-token'])
+      if (tokens.length === 1) response.writeHead(503).end()
+      else if (tokens.length === 2) response.write('wh', () => response.destroy())
+      else response.end('whole')
+    })
+    assert.equal(String(await buffer(store.get('a'))), 'whole')
+    assert.deepEqual(tokens, Array(3).fill(KEYS.AWS_SESSION_TOKEN))
+  })
+
+  it('gives up on a silent server, and when it is told to', async (t) => {
+    await refused((await storeAt(t, () => {}, { silenceMs: 5 })).list(''), 'UNAVAILABLE', /silent for 5 ms/)
+    const stop = new AbortController()
+    await refused(
+      (await storeAt(t, () => stop.abort(), { signal: stop.signal })).list(''),
+      'ABORTED',
+      /cancelled/,
+    )
+  })
+
+  it('aborts an upload whose completion fails with status 200', async (t) => {
+    let last = ''
+    const store = await storeAt(t, ({ method, url }, response) => {
+      last = `${method} ${url}`
+      if (last.includes('?uploads'))
+        response.end('<InitiateMultipartUploadResult><UploadId>07</UploadId></InitiateMultipartUploadResult>')
+      else response.end(method === 'POST' ? '<Error><Code>InternalError</Code></Error>' : '')
+    })
+    await refused(store.put('a', [Buffer.alloc(9_000_000)]), 'UNAVAILABLE', /InternalError/)
+    assert.equal(last, 'DELETE /bucket/path/a?uploadId=07')
+  })
+
+  it('says what to do about a refusal', async (t) => {
+    for (const [status, body, code, advice] of [
+      [404, '<Error><Code>NoSuchBucket</Code></Error>', 'INVALID_ARGUMENT', /Create the bucket/],
+      [
+        403,
+        '<Error><Code>AccessDenied</Code><Message>hush-id</Message></Error>',
+        'PERMISSION_DENIED',
+        /credentials/,
+      ],
+      [400, '<Error><Region>eu-west-1</Region></Error>', 'INVALID_ARGUMENT', /AWS_REGION to eu-west-1/],
+      [200, '<html>Welcome', 'INVALID_ARGUMENT', /does not answer as S3 does/],
+    ] as const) {
+      const store = await storeAt(t, (_, response) => response.writeHead(status).end(body))
+      await refused(store.list(''), code, advice)
+    }
+  })
+
+  it('refuses wrong locations and settings before it sends anything', async () => {
+    for (const location of [
+      '',
+      'gs://b',
+      's3:/b',
+      's3://',
+      's3://me:hush@b',
+      's3://b/../c',
+      's3://b/c?key=hush',
+    ])
+      await refused(openStore(location, { env: {} }), 'INVALID_ARGUMENT', /s3:\/\/BUCKET\/PATH/)
+    await refused(s3Settings({}), 'PERMISSION_DENIED', /Set AWS_ACCESS_KEY_ID/)
+    await refused(s3Settings({ ...KEYS, AWS_SESSION_TOKEN: 'hush\nhush' }), 'PERMISSION_DENIED', /line break/)
+    await refused(
+      s3Settings({ ...KEYS, AWS_ENDPOINT_URL: 'http://me:hush@127.0.0.1' }),
+      'INVALID_ARGUMENT',
+      /without a user/,
+    )
+  })
+
+  it('takes settings from a profile, unless variables say otherwise', async () => {
+    const folder = temporaryFolder()
+    const env = {
+      AWS_PROFILE: 'a.b',
+      AWS_CONFIG_FILE: join(folder, 'config'),
+      AWS_SHARED_CREDENTIALS_FILE: join(folder, 'keys'),
+    }
+    writeFileSync(env.AWS_CONFIG_FILE, '[default]\nregion = no\n[profile a.b]\nregion = eu-west-1\n')
+    writeFileSync(
+      env.AWS_SHARED_CREDENTIALS_FILE,
+      '[a.b]\naws_access_key_id = 01\naws_secret_access_key = x/+=\n',
+    )
+    const settings = await s3Settings(env)
+    assert.deepEqual(settings.credentials, { accessKeyId: '01', secretAccessKey: 'x/+=' })
+    assert.equal(bucketUrl('b', settings), 'https://b.s3.eu-west-1.amazonaws.com')
+    assert.equal(bucketUrl('b.c', settings), 'https://s3.eu-west-1.amazonaws.com/b.c')
+    const { credentials, region } = await s3Settings({ ...env, ...KEYS, AWS_REGION: 'auto' })
+    assert.deepEqual([credentials.accessKeyId, region], [KEYS.AWS_ACCESS_KEY_ID, 'auto'])
+  })
+})

@@ -1,0 +1,229 @@
+import assert from 'node:assert/strict'
+import { buffer } from 'node:stream/consumers'
+import { describe, it } from 'node:test'
+import fc from 'fast-check'
+import { Archive } from '../../src/archive/archive.ts'
+import { spansOf } from '../../src/archive/catalog.ts'
+import { MissingObjectError, type ObjectStore } from '../../src/archive/stores/object-store.ts'
+import { isBaseDue, mergeSegments, prune } from '../../src/archive/upkeep.ts'
+import { DamagedDataError } from '../../src/errors.ts'
+import { BackupEncoder, type BackupFileHead } from '../../src/storage/backup/format.ts'
+import { EMPTY_RECORD, type RevisionRecord } from '../../src/wire/revision-record.ts'
+
+const HOUR_MS = 3_600_000
+
+/** The cluster of these tests makes a revision every ten seconds. */
+const timeOf = (revision: number): number => revision * 10_000
+
+/** Makes an archive in memory that awaits `step` before each access. */
+function archiveIn(objects = new Map<string, Buffer>(), step = (): unknown => undefined): Archive {
+  const store: ObjectStore = {
+    location: 'memory',
+    folders: () => Promise.resolve([]),
+    async put(name, content) {
+      const pieces: Uint8Array[] = []
+      for await (const piece of content) pieces.push(piece)
+      await step()
+      objects.set(name, Buffer.concat(pieces))
+    },
+    async *get(name) {
+      await step()
+      if (!objects.has(name)) throw new MissingObjectError(store, name)
+      yield objects.get(name)!
+    },
+    async list() {
+      await step()
+      return Array.from(objects, ([name, { length }]) => ({ name, bytes: length }))
+    },
+    async delete(name) {
+      await step()
+      objects.delete(name)
+    },
+  }
+  return new Archive(store, '')
+}
+
+/** Every third revision comes in two parts. */
+function history(first: number, last: number): RevisionRecord[] {
+  return Array.from({ length: last - first + 1 }, (_, i) => first + i).flatMap((revision) => {
+    const changes = [{ key: Buffer.from('k'), value: undefined, createRevision: 0, version: 0, lease: 0n }]
+    const record = { ...EMPTY_RECORD, revision, timeMs: timeOf(revision), changes }
+    return revision % 3 === 0
+      ? [
+          { ...record, more: true },
+          { ...record, offset: 1 },
+        ]
+      : [record]
+  })
+}
+
+function write(archive: Archive, first: number, last: number, records = history(first, last)): Promise<void> {
+  return archive.writeSegment({ first, last, timeMs: timeOf(last) }, records)
+}
+
+function writeBase(archive: Archive, revision: number): Promise<void> {
+  const encoder = new BackupEncoder()
+  const backup = [
+    encoder.begin({ revision } as BackupFileHead),
+    encoder.end({ chunks: 0, rows: 0, keys: 0, sessions: 0 }),
+  ]
+  return archive.writeBase({ revision, timeMs: timeOf(revision) }, backup)
+}
+
+async function assertReads(
+  archive: Archive,
+  from: number,
+  to: number,
+  expected = history(from + 1, to),
+): Promise<void> {
+  const brief = (record: RevisionRecord): unknown => ({ ...record, changes: record.changes.length })
+  const read: unknown[] = []
+  for await (const record of archive.records(from, to)) read.push(brief(record))
+  assert.deepEqual(read, expected.map(brief))
+}
+
+describe('the objects of an archive', () => {
+  it('may overlap, and nothing that only one writer knew is lost', async () => {
+    const archive = archiveIn()
+    const ended = (revision: number): RevisionRecord => ({ ...EMPTY_RECORD, revision, endedLeases: [7n] })
+    await write(
+      archive,
+      1,
+      4,
+      history(1, 4).map((record) => ({ ...record, timeMs: undefined })),
+    )
+    await write(archive, 2, 5, [...history(2, 3), ended(3), ...history(4, 5), ended(5)])
+    await write(archive, 6, 5, [ended(5)])
+    const expected = [...history(3, 3), ended(3), ...history(4, 5), ended(5)]
+    await assertReads(archive, 2, 5, expected)
+    await mergeSegments(archive, HOUR_MS)
+    await assertReads(archive, 2, 5, expected)
+  })
+
+  it('are merged by minutes, then by hours, but never across a gap', async () => {
+    const archive = archiveIn()
+    const spans = async (): Promise<string> =>
+      (await archive.catalog()).segments.map(({ first, last }) => `${first}-${last}`).join(' ')
+    for (const revision of [4, 5, 6, 7, 12, 13]) await write(archive, revision, revision)
+    for (const revision of [3, 5, 11]) await writeBase(archive, revision)
+    await mergeSegments(archive, timeOf(13))
+    assert.equal(await spans(), '4-5 6-7 12-12 13-13')
+    await mergeSegments(archive, HOUR_MS)
+    assert.equal(await spans(), '4-7 12-13')
+    assert.deepEqual(spansOf(await archive.catalog()), [
+      { first: 3, last: 7 },
+      { first: 11, last: 13 },
+    ])
+    await assert.rejects(assertReads(archive, 3, 12), /lacks the changes after revision 7/)
+  })
+
+  it('can be merged under a reader', async () => {
+    for (let moment = 1; moment <= 5; moment++) {
+      const objects = new Map<string, Buffer>()
+      const writer = archiveIn(objects)
+      for (let revision = 1; revision <= 5; revision++) await write(writer, revision, revision)
+      let steps = 0
+      await assertReads(
+        archiveIn(objects, () => steps++ === moment && mergeSegments(writer, HOUR_MS)),
+        0,
+        5,
+      )
+      assert.equal(objects.size, 1)
+    }
+  })
+
+  it('go when they are old, but only for an intact base', async () => {
+    const objects = new Map<string, Buffer>([['notes.txt', Buffer.from('mine')]])
+    const archive = archiveIn(objects)
+    for (const revision of [0, 3]) await writeBase(archive, revision)
+    await write(archive, 1, 2)
+    await write(archive, 3, 4)
+    const { bases, segments } = await archive.catalog()
+    const { name } = bases[1]!
+    const intact = await buffer(archive.store.get(name))
+    objects.set(name, intact.subarray(0, -9))
+    await assert.rejects(prune(archive, HOUR_MS, 1), DamagedDataError)
+    assert.equal(objects.size, 5)
+    objects.set(name, intact)
+    await prune(archive, HOUR_MS, 1)
+    assert.deepEqual([...objects.keys()], ['notes.txt', name, segments[1]!.name])
+  })
+
+  it('get a new base after a day with changes, or once the changes outweigh the last', () => {
+    const bases = [{ name: '', bytes: 1e8, revision: 1, timeMs: 0 }]
+    const isDue = (hours: number, ...sizes: number[]): boolean => {
+      const segments = sizes.map((bytes) => ({ name: '', bytes, first: 2, last: 2, timeMs: 1 }))
+      return isBaseDue({ bases, segments }, hours * HOUR_MS, Infinity)
+    }
+    assert.deepEqual(
+      [isDue(99), isDue(23, 6e7), isDue(24, 1), isDue(1, 6e7, 6e7)],
+      [false, false, true, true],
+    )
+  })
+
+  it('keep every recent moment, however two writers take turns and crash', async () => {
+    const move = fc.record({
+      writer: fc.nat(1),
+      job: fc.constantFrom('write', 'write', 'write', 'base', 'merge', 'prune'),
+      steps: fc.integer({ min: 1, max: 6 }),
+      back: fc.nat(3),
+      crashes: fc.nat(5).map((n) => n === 5),
+    })
+    const property = fc.asyncProperty(
+      fc.array(move, { minLength: 60, maxLength: 60 }),
+      fc.nat(15),
+      async (moves, keep) => {
+        const objects = new Map<string, Buffer>()
+        const reader = archiveIn(objects)
+        const writers = [new SteppedWriter(objects), new SteppedWriter(objects)]
+        let stored = 0
+        await writeBase(reader, 0)
+        for (const [i, { writer, job, steps, back, crashes }] of moves.entries()) {
+          const [behind, last] = [Math.max(0, stored - back), stored + 2]
+          const jobs = {
+            write: (archive: Archive) =>
+              write(archive, behind + 1, last).then(() => (stored = Math.max(stored, last))),
+            base: (archive: Archive) => writeBase(archive, behind),
+            merge: (archive: Archive) => mergeSegments(archive, timeOf(stored) + back * (HOUR_MS / 2)),
+            prune: (archive: Archive) => prune(archive, timeOf(stored), timeOf(keep)),
+          }
+          await writers[writer]!.advance(jobs[job], steps)
+          if (crashes) writers[writer] = new SteppedWriter(objects)
+          const span = spansOf(await reader.catalog()).at(-1)!
+          assert.ok(span.first <= Math.max(0, stored - keep) && span.last === stored)
+          if (i % 20 === 19) await assertReads(reader, span.first, stored)
+        }
+      },
+    )
+    await fc.assert(property, { seed: 1, numRuns: 25 })
+  })
+})
+
+/** A writer that halts before each access to the store. One that is never advanced again has crashed. */
+class SteppedWriter {
+  readonly #archive: Archive
+  #resume: (() => void) | undefined
+  #halted = (): void => {}
+  #job: Promise<unknown> | undefined
+
+  constructor(objects: Map<string, Buffer>) {
+    this.#archive = archiveIn(
+      objects,
+      () =>
+        new Promise<void>((resolve) => {
+          this.#resume = resolve
+          this.#halted()
+        }),
+    )
+  }
+
+  /** Goes on with its job, or begins this one. */
+  async advance(job: (archive: Archive) => Promise<unknown>, steps: number): Promise<void> {
+    do {
+      const halted = new Promise<void>((resolve) => (this.#halted = resolve))
+      this.#resume?.()
+      this.#job ??= job(this.#archive).finally(() => (this.#job = undefined))
+      await Promise.race([halted, this.#job])
+    } while (--steps > 0 && this.#job !== undefined)
+  }
+}
