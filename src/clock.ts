@@ -43,6 +43,11 @@ export function machineTime(): number {
   return performance.timeOrigin + performance.now()
 }
 
+/** Returns milliseconds since 1970. It can jump, so it only labels things and never times them. */
+export function timeOfDay(): number {
+  return Date.now()
+}
+
 /** Waits for `done`, but not longer than this time. Rejects if `done` does. */
 export async function atMost(clock: Clock, milliseconds: number, done: Promise<void>): Promise<void> {
   await new Promise<void>((resolve, reject) => {

@@ -207,3 +207,36 @@ tests:
             exp_annotations:
               summary: A certificate of n1 expires within two weeks
               description: Renew it, for example with `balsa certs renew`. The node needs no restart.
+
+  - name: the archive fails for days, under changing leaders
+    interval: 1m
+    input_series:
+      - series: balsa_archive_failing{job="balsa",instance="n1"}
+        values: 0 1x6 stale
+      - series: balsa_archive_failing{job="balsa",instance="n2"}
+        values: _x8 1x3000
+    alert_rule_test:
+      - { alertname: BalsaArchiveBehind, eval_time: 9m, exp_alerts: [] }
+      - alertname: BalsaArchiveBehind
+        eval_time: 12m
+        exp_alerts: &behind
+          - exp_labels: { severity: critical, job: balsa }
+            exp_annotations:
+              summary: The archive of balsa cannot be written, or stays behind
+              description: New changes could not be restored. `balsa archive status` says why.
+      - { alertname: BalsaArchiveBehind, eval_time: 2d, exp_alerts: *behind }
+
+  - name: somebody stops the archive
+    interval: 1m
+    input_series:
+      - series: balsa_archive_enabled{job="balsa",instance="n1"}
+        values: 0x15 1x5 0x20
+    alert_rule_test:
+      - { alertname: BalsaArchiveStopped, eval_time: 14m, exp_alerts: [] }
+      - alertname: BalsaArchiveStopped
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: balsa }
+            exp_annotations:
+              summary: The archive of balsa is off
+              description: It was stopped, or the cluster was restored. Run `balsa archive start`.

@@ -77,3 +77,20 @@ groups:
         annotations:
           summary: 'A certificate of {{ $labels.instance }} expires within two weeks'
           description: Renew it, for example with `balsa certs renew`. The node needs no restart.
+
+      # By job, so that a change of leader does not start the wait again.
+      - alert: BalsaArchiveBehind
+        expr: max by (job) (max_over_time(balsa_archive_failing[2m])) == 1
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: 'The archive of {{ $labels.job }} cannot be written, or stays behind'
+          description: New changes could not be restored. `balsa archive status` says why.
+
+      - alert: BalsaArchiveStopped
+        expr: max by (job) (balsa_archive_enabled) < max by (job) (max_over_time(balsa_archive_enabled[1d]))
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The archive of {{ $labels.job }} is off'
+          description: It was stopped, or the cluster was restored. Run `balsa archive start`.

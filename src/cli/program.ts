@@ -23,6 +23,7 @@ const CLIENT_COMMANDS: Commands = Object.freeze({
     'transfer-leader': async () => (await import('./commands/transfer-leader.ts')).addTransferLeader,
     'log-level': async () => (await import('./commands/log-level.ts')).addLogLevel,
     compact: async () => (await import('./commands/compact.ts')).addCompact,
+    archive: async () => (await import('./commands/archive.ts')).addArchive,
     backup: async () => (await import('./commands/backup.ts')).addBackup,
   }),
   ...group('Control access:', {

@@ -1,7 +1,7 @@
 import { prefixBytes, Prefix, damaged, readRecord, sealedRecord } from './layout.ts'
 import type { KvLimits } from './limits.ts'
 import { SetHash, ElementKind } from './set-hash.ts'
-import type { StateChange, StateReader, HeldLease } from './types.ts'
+import type { StateChange, StateReader, HeldLease, HeldLeases } from './types.ts'
 import { type ErrorDetail, invalid, refusal, refusalFor } from '../wire/error-detail.ts'
 import { bytesFieldSize, type Reader, Writer } from '../wire/protobuf.ts'
 import type { RecordedLease } from '../wire/revision-record.ts'
@@ -23,6 +23,7 @@ export interface LeasePut {
  * ends it.
  */
 export class Leases {
+  observer: HeldLeases['observer']
   readonly #limits: KvLimits
   readonly #hash = new SetHash()
   readonly #leases = new Map<bigint, Lease>()
@@ -128,6 +129,7 @@ export class Leases {
 
   #add(lease: Lease): void {
     this.#leases.set(lease.id, lease)
+    this.observer?.granted(lease)
     lease.addTo(this.#hash)
   }
 
@@ -147,6 +149,7 @@ export class Leases {
     if (this.#leases.get(lease.id) !== lease) return
     this.#leases.delete(lease.id)
     lease.subtractFrom(this.#hash)
+    this.observer?.ended(lease)
     this.#dirty.set(lease.id, undefined)
   }
 

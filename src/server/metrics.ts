@@ -5,6 +5,7 @@ import type { DiskStatus } from '../replica/health/disk-space.ts'
 import type { Replica, ReplicaView } from '../replica/replica.ts'
 import { METHODS, TIMED_EVERY } from '../replica/request-meter.ts'
 import type { OpenConnections } from '../rpc/open-connections.ts'
+import type { ArchiveStatus } from '../wire/archive.ts'
 import type { CertificateStatus } from '../wire/cluster.ts'
 
 /** The interval at which the delay of the event loop is measured, in milliseconds. Each time wakes an idle process. */
@@ -94,6 +95,11 @@ export class NodeMetrics {
   }
 }
 
+/** Reads the progress of the archive, which only the leader knows. */
+function ofArchive(read: (archive: ArchiveStatus) => number): (reading: Reading) => number | undefined {
+  return ({ archive, view }) => (archive !== null && view.role === 'leader' ? read(archive) : undefined)
+}
+
 function labelled(names: readonly string[], values: readonly string[]): Labels {
   return Object.fromEntries(names.map((name, i) => [name, values[i]!]))
 }
@@ -117,6 +123,7 @@ function samplesOf(name: string, { counts, sumMs }: Durations, labels: Labels): 
 export interface Reading {
   readonly version: string
   readonly isReady: boolean
+  readonly archive: ArchiveStatus | null
   readonly replica: Replica
   /** Made once for all metrics, because it takes a while. */
   readonly view: ReplicaView
@@ -419,6 +426,31 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     help: 'When the certificate of a port expires, in seconds since 1970. Only with TLS',
     read: ({ certificates }) =>
       certificates.map(({ port, expiresAtMs }) => [expiresAtMs * SECONDS_IN_MS, port]),
+  },
+  // ---- the archive ----
+  {
+    name: 'balsa_archive_enabled',
+    type: 'gauge',
+    help: '1 if an archive is on',
+    read: ({ archive }) => Number(archive !== null),
+  },
+  {
+    name: 'balsa_archive_failing',
+    type: 'gauge',
+    help: '1 if the archive cannot be written, or is further behind than allowed. Only on the leader',
+    read: ofArchive(({ error, behindMs, lagMs }) => Number(error !== '' || behindMs > lagMs)),
+  },
+  {
+    name: 'balsa_archive_lag_seconds',
+    type: 'gauge',
+    help: 'The age of the oldest change that is not in the archive. Only on the leader',
+    read: ofArchive(({ behindMs }) => behindMs * SECONDS_IN_MS),
+  },
+  {
+    name: 'balsa_archive_revision',
+    type: 'gauge',
+    help: 'The newest revision in the archive. Only on the leader',
+    read: ofArchive(({ revision }) => revision),
   },
   // ---- the process, with the usual names of Node.js programs ----
   {

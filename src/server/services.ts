@@ -1,4 +1,5 @@
 import type { Logger } from 'pino'
+import type { Archiving } from '../archive/writer/archiving.ts'
 import { systemClock } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import type { ConsoleParts } from '../console/method.ts'
@@ -15,13 +16,15 @@ import { statusHandler, statusReaders, transferAtLeader } from '../services/clus
 import type { Forwarder } from '../services/forwarder.ts'
 import { KV_METHODS } from '../services/kv-methods.ts'
 import { membersAtLeader } from '../services/members-service.ts'
+import { operatorMethod } from '../services/operator-method.ts'
 import type { Ways } from '../services/routed-request.ts'
 import { tokenHandler } from '../services/token-service.ts'
 import { unaryHandlers } from '../services/unary-service.ts'
 import { watchHandler } from '../services/watch-service.ts'
+import { archiveStatus, setArchiveRequest } from '../wire/archive.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import { clusterMethods } from '../wire/proto.ts'
-import { kvMethods } from '../wire/services.ts'
+import { kvMethods, setArchiveMethod } from '../wire/services.ts'
 import type { NodeCertificates } from './certificates.ts'
 import { lazyConsole } from './console.ts'
 import type { NodeHealth } from './health.ts'
@@ -36,6 +39,7 @@ export interface ServicesParts extends Pick<ConsoleParts, 'core' | 'controlNode'
   readonly replica: Replica
   readonly forwarder: Forwarder
   readonly health: NodeHealth
+  readonly archiving: Archiving
   readonly upkeep: Upkeep
   readonly certificates: NodeCertificates
   readonly version: string
@@ -80,6 +84,12 @@ export function addServices(parts: ServicesParts): {
   const { applied, store } = replica
   const ways: Ways = { store, applied, callers, forwarder, clock: systemClock() }
   const atLeader = {
+    archive: operatorMethod(
+      replica,
+      callers,
+      { path: setArchiveMethod.path, request: setArchiveRequest, response: archiveStatus },
+      (request) => parts.archiving.set(request),
+    ),
     members: membersAtLeader(replica, callers, identity),
     transfer: transferAtLeader(replica, callers),
   }
@@ -117,6 +127,7 @@ export function addServices(parts: ServicesParts): {
     ...{ config, members, clusterId, clusterName, version, pid: process.pid },
     clientAddress: parts.clientAddress,
     peerAddress: config.peerAdvertise,
+    archive: () => parts.archiving.status,
     alarm: () => upkeep.alarm,
     certificates: () => certificates.status,
   }

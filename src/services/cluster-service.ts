@@ -33,6 +33,7 @@ export interface NodeDescription {
   readonly peerAddress: string
   readonly version: string
   readonly pid: number
+  readonly archive: () => StatusResponse['archive']
   /** A difference between the states of the nodes, in words; undefined if none is known. */
   readonly alarm: () => string | undefined
   readonly certificates: () => readonly CertificateStatus[]
@@ -145,6 +146,7 @@ function statusOf(
     featureLevel: view.featureLevel,
     disk: disk ?? null,
     cache: view.cache,
+    archive: description.archive(),
     fastWrites: view.fastWrites,
     certificates: description.certificates(),
   }

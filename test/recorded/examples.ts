@@ -226,6 +226,7 @@ const status: cluster.StatusResponse = {
   ...{ revision: 9, health: 'serving', stateHash: 'ab', pid: 10, version: '1', dataDir: '/d', sessions: 11 },
   ...{ clusterTimeMs: 12, checkpointIndex: 13, compactedRevision: 14, disk, cache, fastWrites: null },
   featureLevel: 0,
+  archive: null,
   certificates: [],
   activity: [],
   peers: [

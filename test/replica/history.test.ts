@@ -201,6 +201,17 @@ describe('compaction by the leader', () => {
     assert.equal(compaction.due(), 7)
   })
 
+  it('waits for the archive, as far as the space allows', async () => {
+    const { clock, machine, schedule: compaction } = schedule()
+    let forced = 0
+    machine.compactionTarget = ({ historyMs }: RetentionPolicy) => (historyMs === Infinity ? forced : 7)
+    compaction.archived = () => 4
+    await clock.advance(COMPACTION_INTERVAL_MS)
+    assert.equal(compaction.due(), 4)
+    forced = 6
+    assert.equal(compaction.due(), 6)
+  })
+
   it('can be turned off', async () => {
     const { clock, schedule: compaction } = schedule({ autoCompaction: false })
     await clock.advance(COMPACTION_INTERVAL_MS)

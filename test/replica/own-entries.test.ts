@@ -18,7 +18,7 @@ function leader(stampMs: number, revision?: number, levels = { common: 0 }) {
   const clock = new ManualClock()
   const own = ownEntries(clock, { due: () => revision }, levels)
   const applied = { index: 9, term: 3, checksum: 0 }
-  const state = { applied, clusterTimeMs: stampMs, featureLevel: 0 }
+  const state = { applied, clusterTimeMs: stampMs, featureLevel: 0, mirroring: {} }
   const due = (role: Role = 'leader') =>
     own({ role, term: applied.term, leader: 'n1' }, state as unknown as StateMachine)
   due()

@@ -1,3 +1,4 @@
+import { journalPage } from '../../src/archive/writer/journal-file.ts'
 import { DamagedDataError, WrongDirectoryError } from '../../src/errors.ts'
 import { configurationOf } from '../../src/raft/configuration.ts'
 import { decodeFeatureLevel, encodeFeatureLevel } from '../../src/kv/feature-level.ts'
@@ -11,6 +12,7 @@ import { replayManifest } from '../../src/storage/leveldb/files.ts'
 import { expandSnappy } from '../../src/storage/leveldb/table.ts'
 import { decodeChecked, encodeChecked } from '../../src/storage/checked-file.ts'
 import { ChunkWriter, decodeChunk, startOf, decodeSnapshotMeta } from '../../src/storage/snapshot/chunk.ts'
+import { archiveStatus, setArchiveRequest } from '../../src/wire/archive.ts'
 import * as commands from '../../src/wire/command.ts'
 import { configurationCodec } from '../../src/wire/configuration.ts'
 import { decodeEntries } from '../../src/wire/entry.ts'
@@ -150,6 +152,15 @@ export const DECODERS: readonly Decoder[] = [
   ...EXAMPLES.filter(({ name }) => /^(?!Backup|StateDigests)[A-Z]/.test(name)).map(
     ({ name, encode, decode }) => onWire(name, decode, [encode()]),
   ),
+  onWire('readUser', commands.readUser, [commands.withUser(new Uint8Array(0), 'ada')]),
+  onWire('readTimeOfDay', commands.readTimeOfDay, [commands.encodeTimeStamp(1, 2)]),
+  onWire('setArchiveRequest', setArchiveRequest.decode, [
+    setArchiveRequest.encode({ location: '/a', lagMs: 1, keepMs: 2 }),
+  ]),
+  onWire('archiveStatus', archiveStatus.decode, [Buffer.from('0a022f61120166180120022803420165', 'hex')]),
+  onWire('journalPage', journalPage.decode, [
+    Buffer.from('080510011a0f08051001180220092a016132021001', 'hex'),
+  ]),
   onWire('RowReader', changesIn, [row]),
   onWire('decodeChunk', decodeChunk, [chunk.finish(true).bytes]),
   sealed('decodeMeta', META_KEY, decodeMeta, recorded(/^record: meta/)),

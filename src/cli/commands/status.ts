@@ -2,6 +2,7 @@ import type { Command } from 'commander'
 import type { ClusterStatus, NodeStatus } from '../../client/status.ts'
 import { conditionOf, CURES, formatBytes, summaryOf } from '../../overview.ts'
 import { accessAdvice } from '../access-advice.ts'
+import { archiveInWords, archiveOf, isFailing } from '../archive-status.ts'
 import type { Invocation } from '../context.ts'
 import { ENDPOINTS_ADVICE, ExitCode } from '../failure.ts'
 import { type Column, columnsOf, healthCell, isNumeric, troubles } from '../node-table.ts'
@@ -30,10 +31,12 @@ export function addStatus(program: Command, invocation: Invocation): void {
       const tables = disk ? split(diskColumns(status), width) : [statusColumns(status, width)]
       const lines = (notes: readonly string[], colour: keyof Colours) =>
         notes.flatMap((note) => wrap(paint.plain(note), width)).map((line) => paint[colour](line))
+      const archive = archiveOf(status)
       const words = [
         ...tables.map((columns) => tableOf(columns, paint)),
         ...lines([...troubles(status), ...expiring(status), ...strays(status)], 'bad'),
         ...lines([...cures(status), ...upgrade(status), ...fastWrites(status)], 'plain'),
+        ...(archive ? lines([archiveInWords(archive)], isFailing(archive) ? 'bad' : 'plain') : []),
         ...lines([summaryOf(status)], status.leader ? 'plain' : 'bad'),
       ]
       await printTable(call, status, words.join('\n'))

@@ -29,6 +29,8 @@ function spaceOnly(
 
 /** Decides when history is compacted automatically, and to which revision. Only the leader proposes it. */
 export class CompactionSchedule {
+  /** The revision after which an archive still needs the history. */
+  archived = (): number => Infinity
   readonly #state: StateInForce
   readonly #clock: Clock
   readonly #settings: CompactionSettings
@@ -72,9 +74,9 @@ export class CompactionSchedule {
     this.#limit.check(machine.historyUse)
     const wanted = machine.compactionTarget(policy)
     if (wanted === undefined) return undefined
-    // For clients that read page by page, history may grow to twice its limit, and no further.
+    // For an archive, and for clients that read page by page, history may grow to twice its limit, and no further.
     const most = machine.compactionTarget(spaceOnly(2, policy)) ?? 0
-    const target = Math.max(Math.min(wanted, this.#oldestHeld()), most)
+    const target = Math.max(Math.min(wanted, this.#oldestHeld(), this.archived()), most)
     if (target <= machine.compactedRevision) return undefined
     this.#lastAt = this.#clock.now()
     return target

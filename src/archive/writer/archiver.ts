@@ -1,0 +1,263 @@
+import type { Logger } from 'pino'
+import { atMost, type Clock, timeOfDay } from '../../clock.ts'
+import { UnavailableError } from '../../errors.ts'
+import type { Replica } from '../../replica/replica.ts'
+import type { ArchiveStatus } from '../../wire/archive.ts'
+import type { ArchiveSettings } from '../../wire/mirroring.ts'
+import type { RevisionRecord } from '../../wire/revision-record.ts'
+import { Archive } from '../archive.ts'
+import { type Catalog, spansOf } from '../catalog.ts'
+import { openStore } from '../stores/open.ts'
+import { isBaseDue, mergeSegments, prune } from '../upkeep.ts'
+import { type BaseAuthor, storeBase } from './base.ts'
+import { Feed, type FeedPosition } from './feed.ts'
+import type { Journal } from './journal.ts'
+import { Routine } from './routine.ts'
+
+/** A segment ends with the revision that takes its records beyond this much memory, in bytes. */
+const SEGMENT_BYTES = 8 * 1024 * 1024
+const CHANGE_BYTES = 256
+
+/** The longest pause between two looks at the catalog, in milliseconds. */
+const UPKEEP_MS = 60_000
+/** Whoever stops waits this long for the last changes, in milliseconds. */
+const FLUSH_MS = 3000
+/** A failure that lasts is logged again at this interval, in milliseconds. */
+const REMINDER_MS = 10 * 60_000
+
+export interface ArchiverParts {
+  readonly replica: Pick<Replica, 'machine' | 'snapshot'>
+  readonly author: BaseAuthor
+  readonly clock: Clock
+  readonly logger: Logger
+}
+
+/**
+ * Writes the archive while this node leads. One routine appends the changes. Another one looks after the bases, so that a large
+ * base holds up no change.
+ *
+ * It learns from the target where to go on, and writes only what is committed. So a former leader that is still at work does no harm.
+ */
+export class Archiver {
+  readonly #settings: ArchiveSettings
+  readonly #journal: Journal
+  readonly #parts: ArchiverParts
+  readonly #stopped = new AbortController()
+  readonly #changes: Routine
+  readonly #upkeep: Routine
+  #archive: Archive | undefined
+  /** The end of the changes at the target; undefined until it has answered. */
+  #position: FeedPosition | undefined
+  /** The time of day at which nothing was waiting, or at which this began. */
+  #caughtUpAt = timeOfDay()
+  /** Set while no base is known to lead to the newest changes: the last revision that can be restored, and since when. */
+  #broken: { readonly revision: number; readonly sinceMs: number } | undefined
+  /** The changes up to this revision were passed over, so only a base can lead there. */
+  #skippedTo = 0
+  /** Counts the losses of notes that no base has made good yet. */
+  #losses = 0
+  #baseAtMs = 0
+  #warning = ''
+  #complainedAt: number | undefined
+
+  constructor(settings: ArchiveSettings, journal: Journal, parts: ArchiverParts) {
+    this.#settings = settings
+    this.#journal = journal
+    this.#parts = parts
+    const { lagMs } = settings
+    const ended = (): void => this.#logHealth()
+    // A change that just misses a segment waits for that upload, the pause, and its own upload.
+    this.#changes = new Routine(parts.clock, 0.4 * lagMs, () => this.#writeChanges(), ended)
+    this.#upkeep = new Routine(parts.clock, Math.min(UPKEEP_MS, 12 * lagMs), () => this.#keepUp(), ended)
+    void this.#changes.run()
+  }
+
+  /** The revision after which the history is still needed. */
+  get neededRevision(): number {
+    return this.#position?.revision ?? 0
+  }
+
+  get progress(): Omit<ArchiveStatus, keyof ArchiveSettings> {
+    const sinceMs = Math.min(this.#broken?.sinceMs ?? Infinity, this.#waitingSinceMs)
+    return {
+      revision: this.#broken?.revision ?? this.neededRevision,
+      behindMs: sinceMs === Infinity ? 0 : Math.max(1, timeOfDay() - sinceMs),
+      baseAtMs: this.#baseAtMs,
+      error: this.#changes.error || this.#upkeep.error,
+      warning: this.#warning,
+    }
+  }
+
+  /** The time of the oldest change that is not written; Infinity if there is none. */
+  get #waitingSinceMs(): number {
+    if (this.#position === undefined) return this.#caughtUpAt
+    const { revision, index } = this.#position
+    const note = this.#journal.next(revision, index)
+    if (note === undefined && revision >= this.#parts.replica.machine.revision) return Infinity
+    return note?.timeMs !== undefined && note.after <= revision ? note.timeMs : this.#caughtUpAt
+  }
+
+  /** Writes the changes that wait, unless that takes long. */
+  flush(): Promise<void> {
+    const flushed = this.#changes.run().then(() => this.#broken && this.#upkeep.run())
+    return atMost(this.#parts.clock, FLUSH_MS, flushed)
+  }
+
+  stop(): void {
+    this.#changes.stop()
+    this.#upkeep.stop()
+    this.#stopped.abort()
+  }
+
+  // ---- changes ----
+
+  async #writeChanges(): Promise<void> {
+    const { location, folder } = this.#settings
+    this.#archive ??= new Archive(await openStore(location, { signal: this.#stopped.signal }), folder)
+    if (this.#isCopying) return
+    if (this.#position === undefined) this.#resume(await this.#archive.catalog())
+    const beganAt = timeOfDay()
+    const { revision, lineage } = this.#parts.replica.machine
+    // Only a base leads across the promotion of a standby.
+    const promotion = lineage.ancestors.find(({ firstRevision }) => firstRevision > this.neededRevision)
+    const upTo = promotion?.lastRevision ?? revision
+    do await this.#writeSegment(this.#archive, upTo)
+    while (this.neededRevision < upTo)
+    if (promotion !== undefined) this.#skipToPresent()
+    this.#caughtUpAt = beganAt
+    // The target is back, and may have come back empty.
+    if (this.#changes.error !== '') void this.#upkeep.run()
+  }
+
+  /** True while this is a standby that has only a part of its source's keys. */
+  get #isCopying(): boolean {
+    return this.#parts.replica.machine.mirroring.following?.copyingAfter !== undefined
+  }
+
+  #resume(catalog: Catalog): void {
+    const { bases, segments } = catalog
+    const base = bases.at(-1)
+    const last = segments.reduce((most, each) => Math.max(most, each.last), bases[0]?.revision ?? 0)
+    if (base === undefined) return this.#skipToPresent()
+    const hasHistory = last >= this.#parts.replica.machine.compactedRevision
+    const revision = hasHistory ? last : Math.max(last, base.revision)
+    this.#position = { revision, index: 0 }
+    if (revision <= this.#journal.lostUpTo) this.#losses++
+    this.#review(catalog, revision)
+    void this.#upkeep.run()
+  }
+
+  #skipToPresent(): void {
+    const { revision, applied } = this.#parts.replica.machine
+    this.#broken ??= { revision: this.neededRevision, sinceMs: this.#caughtUpAt }
+    this.#position = { revision, index: applied.index }
+    this.#skippedTo = revision
+    void this.#upkeep.run()
+  }
+
+  async #writeSegment(archive: Archive, upTo: number): Promise<void> {
+    const first = this.neededRevision + 1
+    const feed = new Feed(this.#journal, this.#position!)
+    const pieces: RevisionRecord[][] = []
+    for (let bytes = 0; bytes < SEGMENT_BYTES;) {
+      const records = await this.#read(feed, upTo)
+      if (records === undefined) return this.#skipToPresent()
+      if (records.length === 0) break
+      pieces.push(records)
+      for (const { changes } of records)
+        for (const { key, value } of changes) bytes += CHANGE_BYTES + key.length + (value?.length ?? 0)
+    }
+    const last = pieces.at(-1)?.at(-1)?.revision
+    if (last === undefined) return
+    await archive.writeSegment(
+      { first, last, timeMs: timeOfDay() },
+      feed.isWithinRevision ? this.#completed(pieces.flat(), feed, last) : pieces.flat(),
+    )
+    this.#position = feed.position
+    if (feed.lacksNotes) this.#losses++
+  }
+
+  /** Adds the rest of a revision that is too large for the memory. */
+  async *#completed(records: RevisionRecord[], feed: Feed, revision: number): AsyncGenerator<RevisionRecord> {
+    yield* records
+    while (feed.isWithinRevision) {
+      const rest = await this.#read(feed, revision)
+      if (rest === undefined)
+        throw new UnavailableError(`revision ${revision} was compacted while it was written`)
+      yield* rest
+    }
+  }
+
+  /** Lets requests go first. */
+  async #read(feed: Feed, upTo: number): Promise<RevisionRecord[] | undefined> {
+    const { clock, replica } = this.#parts
+    do {
+      await new Promise<void>((resolve) => clock.soon(resolve))
+      this.#stopped.signal.throwIfAborted()
+    } while (replica.machine.isBusy)
+    return feed.read(replica.machine, upTo)
+  }
+
+  // ---- bases ----
+
+  async #keepUp(): Promise<void> {
+    const { author, logger, replica } = this.#parts
+    const { keepMs } = this.#settings
+    const archive = this.#archive!
+    const catalog = await this.#look(archive)
+    const losses = this.#losses
+    if (this.#isCopying) return
+    if (this.#broken !== undefined || losses > 0 || isBaseDue(catalog, timeOfDay(), keepMs)) {
+      const snapshot = await replica.snapshot(0)
+      await storeBase(archive, snapshot, author, this.#stopped.signal)
+      this.#losses -= losses
+      logger.info({ revision: snapshot.meta.revision }, 'the archive has a new base')
+      await this.#look(archive)
+    }
+    try {
+      await mergeSegments(archive, timeOfDay())
+    } finally {
+      await prune(archive, timeOfDay(), keepMs)
+    }
+  }
+
+  async #look(archive: Archive): Promise<Catalog> {
+    const written = this.neededRevision
+    const catalog = await archive.catalog()
+    this.#stopped.signal.throwIfAborted()
+    this.#review(catalog, Math.max(written, this.#skippedTo))
+    return catalog
+  }
+
+  /** Compares the catalog with what was written before it was listed. */
+  #review(catalog: Catalog, written: number): void {
+    const { logger, replica } = this.#parts
+    const spans = spansOf(catalog)
+    const reach = spans.at(-1)?.last ?? -1
+    if (reach < 0 && this.#baseAtMs > 0)
+      logger.error('the archive was emptied, or its folder is not mounted: it begins again with a new base')
+    const sinceMs = this.#broken?.sinceMs ?? timeOfDay()
+    this.#broken = reach >= written ? undefined : { revision: Math.max(0, reach), sinceMs }
+    this.#baseAtMs = catalog.bases.at(-1)?.timeMs ?? 0
+    const gap = spans
+      .slice(1)
+      .map(({ first }, i) => ({ from: replica.machine.lineage.settled(spans[i]!.last) + 1, to: first - 1 }))
+      // A base can be ahead of the changes for a moment.
+      .findLast(({ from, to }) => from <= Math.min(to, written))
+    const warning = gap ? `Revisions ${gap.from} to ${gap.to} are missing, and cannot be restored.` : ''
+    if (gap && warning !== this.#warning) logger.warn(gap, 'the archive has a gap')
+    this.#warning = warning
+  }
+
+  #logHealth(): void {
+    const { clock, logger } = this.#parts
+    const { error, behindMs } = this.progress
+    if (error === '') {
+      if (this.#complainedAt !== undefined) logger.info('the archive is written again')
+      this.#complainedAt = undefined
+    } else if (clock.now() - (this.#complainedAt ?? -Infinity) >= REMINDER_MS) {
+      this.#complainedAt = clock.now()
+      logger.error({ reason: error, behindMs }, 'cannot write the archive')
+    }
+  }
+}

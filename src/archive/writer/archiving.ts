@@ -1,0 +1,142 @@
+import { timeOfDay } from '../../clock.ts'
+import type { LogEntry } from '../../raft/types.ts'
+import type { Replica } from '../../replica/replica.ts'
+import type { ArchiveStatus, SetArchiveRequest } from '../../wire/archive.ts'
+import { type ErrorDetail, invalid } from '../../wire/error-detail.ts'
+import type { ArchiveSettings } from '../../wire/mirroring.ts'
+import type { Archiver, ArchiverParts } from './archiver.ts'
+import { JournalFile, type JournalPage } from './journal-file.ts'
+import { Journal } from './journal.ts'
+
+const DAY_MS = 86_400_000
+const DEFAULTS = Object.freeze({ lagMs: 5000, keepMs: 30 * DAY_MS })
+const OFF = Object.freeze({ location: '', folder: '', lagMs: 0, keepMs: 0 })
+const NO_PROGRESS = Object.freeze({ revision: 0, behindMs: 0, baseAtMs: 0, error: '', warning: '' })
+
+export interface ArchivingParts extends ArchiverParts {
+  readonly replica: Replica
+  readonly dataDir: string
+}
+
+/** A node's part in the archive. While one is on, the node keeps a journal, and runs an archiver whenever it leads. */
+export class Archiving {
+  readonly #parts: ArchivingParts
+  readonly #file: JournalFile
+  #replayEnd = 0
+  #journal: Journal | undefined
+  /** The setting for which this node has to write now. */
+  #duty: ArchiveSettings | undefined
+  #archiver: Archiver | undefined
+  #failure = ''
+  #isStopped = false
+
+  constructor(parts: ArchivingParts) {
+    this.#parts = parts
+    this.#file = new JournalFile(parts.dataDir, (err) =>
+      parts.logger.warn({ err }, 'cannot save the journal of the archive'),
+    )
+  }
+
+  /** Must be called before the replica applies anything. */
+  async start(): Promise<void> {
+    const { replica } = this.#parts
+    this.#replayEnd = replica.view().lastIndex
+    if (this.#setting === undefined) this.#file.remove()
+    else this.#openJournal(await this.#file.read())
+    replica.applied.observer = (entry) => this.#applied(entry)
+    replica.onChange(() => this.#takeTurn())
+    replica.compaction.archived = () =>
+      this.#setting === undefined ? Infinity : (this.#archiver?.neededRevision ?? 0)
+  }
+
+  /** Writes the changes that wait, if this node leads. */
+  async flush(): Promise<void> {
+    await this.#archiver?.flush()
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true
+    this.#takeTurn()
+    this.#journal?.close()
+    await this.#file.written
+  }
+
+  /** Null if there is no archive. */
+  get status(): ArchiveStatus | null {
+    if (this.#setting === undefined) return null
+    return { ...this.#setting, ...NO_PROGRESS, error: this.#failure, ...this.#archiver?.progress }
+  }
+
+  /** Starts the archive, changes its rules or stops it, at the leader. Throws a BalsaError if the target cannot be written. */
+  async set(request: SetArchiveRequest): Promise<ArchiveStatus | ErrorDetail> {
+    if (request.location === '') {
+      await this.flush()
+      return this.#propose(undefined, this.status ?? { ...OFF, ...NO_PROGRESS })
+    }
+    const current = this.#setting
+    const lagMs = request.lagMs || (current ?? DEFAULTS).lagMs
+    const keepMs = request.keepMs || (current ?? DEFAULTS).keepMs
+    if (lagMs < 100 || lagMs > DAY_MS) return invalid('the lag of an archive must be from 100 ms to one day')
+    const { tryTarget } = await import('./target.ts')
+    const archive = { ...(await tryTarget(request.location, current, this.#parts)), lagMs, keepMs }
+    return this.#propose(archive, { ...archive, ...NO_PROGRESS })
+  }
+
+  async #propose(
+    archive: ArchiveSettings | undefined,
+    answer: ArchiveStatus,
+  ): Promise<ArchiveStatus | ErrorDetail> {
+    const result = await this.#parts.replica.store.mirror({ type: 'setArchive', archive })
+    if ('code' in result) return result
+    this.#parts.logger.info({ archive }, archive ? 'the archive is on' : 'the archive is off')
+    return answer
+  }
+
+  get #setting(): ArchiveSettings | undefined {
+    return this.#parts.replica.machine.mirroring.archive
+  }
+
+  #applied(entry: LogEntry): void {
+    if (this.#journal === undefined) {
+      if (this.#setting === undefined) return
+      this.#openJournal()
+    } else if (this.#setting === undefined) {
+      this.#journal.close()
+      this.#journal = undefined
+      this.#file.remove()
+    } else this.#journal.applied(entry, this.#parts.replica.machine)
+    this.#takeTurn()
+  }
+
+  #openJournal(pages?: readonly JournalPage[]): void {
+    const { replica } = this.#parts
+    const leads = (term: number): boolean => replica.status.role === 'leader' && replica.status.term === term
+    const save = (page: JournalPage): void => this.#file.append(page)
+    this.#journal = new Journal(
+      replica.machine,
+      { now: timeOfDay, replayEnd: this.#replayEnd, leads, save },
+      pages,
+    )
+  }
+
+  #takeTurn(): void {
+    const { machine, status } = this.#parts.replica
+    // A leader has applied all that others may have archived once it has applied an entry of its own term.
+    const leads = !this.#isStopped && status.role === 'leader' && machine.applied.term === status.term
+    const duty = leads ? this.#setting : undefined
+    if (duty === this.#duty) return
+    this.#duty = duty
+    this.#archiver?.stop()
+    this.#archiver = undefined
+    this.#failure = ''
+    if (duty === undefined) return
+    import('./archiver.ts')
+      .then(({ Archiver }) => {
+        if (this.#duty === duty) this.#archiver ??= new Archiver(duty, this.#journal!, this.#parts)
+      })
+      .catch((err: unknown) => {
+        this.#failure = String(err)
+        this.#parts.logger.error({ err }, 'cannot write the archive')
+      })
+  }
+}

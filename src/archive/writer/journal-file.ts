@@ -1,0 +1,127 @@
+import { appendFile, readFile, rename, rm, truncate } from 'node:fs/promises'
+import { join } from 'node:path'
+import { crc32 } from 'node:zlib'
+import {
+  type Codec,
+  list,
+  mapped,
+  message,
+  optional,
+  ownBytes,
+  string,
+  uint,
+  unlessZero,
+} from '../../wire/codec.ts'
+import { leaseId } from '../../wire/leases.ts'
+import { anyNumber, recordedLease, type RevisionRecord } from '../../wire/revision-record.ts'
+
+/** The facts about one entry, or about several in a row that have the same. */
+export interface Note extends Pick<RevisionRecord, 'endedLeases' | 'leases' | 'rights' | 'user'> {
+  /** The last of the entries. */
+  index: number
+  /** The revision before them. It equals `revision` if no key has changed. */
+  readonly after: number
+  revision: number
+  timeMs: number | undefined
+}
+
+/** The notes since the previous page, up to an entry. */
+export interface JournalPage {
+  readonly index: number
+  readonly lostUpTo: number
+  readonly notes: readonly Note[]
+}
+
+const note = message<Note>({
+  index: [1, uint],
+  after: [2, uint],
+  revision: [3, uint],
+  timeMs: [4, unlessZero(uint)],
+  user: [5, optional(string)],
+  leases: [6, list(recordedLease, 'leases', anyNumber)],
+  endedLeases: [7, list(leaseId, 'leases', anyNumber)],
+  rights: [8, optional(ownBytes)],
+})
+
+/** The codec for a page. */
+export const journalPage: Codec<JournalPage> = message<JournalPage>({
+  index: [1, uint],
+  lostUpTo: [
+    2,
+    mapped(
+      uint,
+      (revision: number) => revision + 1,
+      (stored) => stored - 1,
+    ),
+  ],
+  notes: [3, list(note, 'notes', anyNumber)],
+})
+
+/** A page begins with its length and its CRC32. */
+const HEAD_BYTES = 8
+/** A file of this many bytes replaces the older one. */
+const FILE_BYTES = 4 * 1024 * 1024
+
+/** Keeps the journal over a restart, in two files of the data directory. They are not synced, because a loss only costs a base. */
+export class JournalFile {
+  readonly #newer: string
+  readonly #older: string
+  readonly #failed: (error: unknown) => void
+  #bytes = 0
+  #queue = Promise.resolve()
+
+  constructor(dataDir: string, failed: (error: unknown) => void) {
+    this.#newer = join(dataDir, 'archive-journal')
+    this.#older = `${this.#newer}.old`
+    this.#failed = failed
+  }
+
+  /** Resolves when everything is written. */
+  get written(): Promise<void> {
+    return this.#queue
+  }
+
+  /** Reads the intact pages, and cuts off one that a crash has torn. */
+  async read(): Promise<JournalPage[]> {
+    const pages: JournalPage[] = []
+    for (const path of [this.#older, this.#newer]) {
+      const bytes = await readFile(path).catch(() => Buffer.alloc(0))
+      let at = 0
+      while (at + HEAD_BYTES < bytes.length) {
+        const body = bytes.subarray(at + HEAD_BYTES, at + HEAD_BYTES + bytes.readUInt32BE(at))
+        if (body.length === 0 || crc32(body) !== bytes.readUInt32BE(at + 4)) break
+        pages.push(journalPage.decode(body))
+        at += HEAD_BYTES + body.length
+      }
+      if (at < bytes.length) await truncate(path, at).catch(this.#failed)
+      this.#bytes = at
+    }
+    return pages
+  }
+
+  append(page: JournalPage): void {
+    const body = journalPage.encode(page)
+    const bytes = Buffer.concat([Buffer.alloc(HEAD_BYTES), body])
+    bytes.writeUInt32BE(body.length)
+    bytes.writeUInt32BE(crc32(body), 4)
+    this.#enqueue(async () => {
+      // It can hold hashes of passwords.
+      await appendFile(this.#newer, bytes, { mode: 0o600 })
+      this.#bytes += bytes.length
+      if (this.#bytes < FILE_BYTES) return
+      await rename(this.#newer, this.#older)
+      this.#bytes = 0
+    })
+  }
+
+  remove(): void {
+    this.#enqueue(async () => {
+      for (const path of [this.#older, this.#newer]) await rm(path, { force: true })
+      this.#bytes = 0
+    })
+  }
+
+  #enqueue(work: () => Promise<void>): void {
+    this.#queue = this.#queue.then(work).catch(this.#failed)
+  }
+}

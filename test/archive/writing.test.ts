@@ -1,0 +1,222 @@
+import assert from 'node:assert/strict'
+import { mkdirSync, readdirSync, renameSync, symlinkSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { after, before, describe, it } from 'node:test'
+import { Archive } from '../../src/archive/archive.ts'
+import { spansOf } from '../../src/archive/catalog.ts'
+import { openStore } from '../../src/archive/stores/open.ts'
+import { archiveOf } from '../../src/cli/archive-status.ts'
+import { BalsaClient } from '../../src/client/client.ts'
+import { ask } from '../../src/client/unary-call.ts'
+import { isLocalCall } from '../../src/rpc/caller-headers.ts'
+import type { ArchiveStatus } from '../../src/wire/archive.ts'
+import type { RevisionRecord } from '../../src/wire/revision-record.ts'
+import { rightsTable } from '../../src/wire/rights.ts'
+import { setArchiveMethod } from '../../src/wire/services.ts'
+import { fakeWorld } from '../cli/support/fake-context.ts'
+import { allFeatures, LiveCluster, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
+import { temporaryFolder } from '../support/temporary-folder.ts'
+import { until } from '../support/until.ts'
+
+/** Runs a command, and returns its exit code followed by its output. */
+async function balsa(endpoint: string, ...args: string[]): Promise<string> {
+  const world = fakeWorld({
+    connect(options) {
+      const client = new BalsaClient(options)
+      const status = client.status.bind(client)
+      // A busy machine must not make the node seem unreachable.
+      return Promise.resolve(Object.assign(client, { status: () => status({ timeoutMs: 30_000 }) }))
+    },
+  })
+  const code = await world.run('--endpoints', endpoint, '--time-out', '30s', ...args)
+  return `${code} ${world.stdout.text}${world.stderr.text}`.replace(/\s+/g, ' ')
+}
+
+/** A target behind a link, so that it can go away in one step. */
+class Target {
+  readonly #root = temporaryFolder()
+  readonly path = join(this.#root, 'link')
+
+  constructor() {
+    for (const name of ['first', 'empty']) mkdirSync(join(this.#root, name))
+    writeFileSync(join(this.#root, 'away'), '')
+    this.become('first')
+  }
+
+  become(name: 'away' | 'empty' | 'first'): void {
+    symlinkSync(name, `${this.path}.new`)
+    renameSync(`${this.path}.new`, this.path)
+  }
+}
+
+function statusWhen(client: BalsaClient, holds: (status: ArchiveStatus) => boolean): Promise<ArchiveStatus> {
+  let status: ArchiveStatus | undefined
+  const look = async () => (status = archiveOf(await client.status())) && holds(status) && status
+  return until('the archive', look, { evidence: () => JSON.stringify(status) })
+}
+
+async function caughtUp(client: BalsaClient, to = 0): Promise<Archive> {
+  const { location, folder } = await statusWhen(
+    client,
+    ({ baseAtMs, behindMs, error, revision }) =>
+      baseAtMs > 0 && behindMs === 0 && error === '' && revision >= to,
+  )
+  return new Archive(await openStore(location), folder)
+}
+
+async function archived(client: BalsaClient, from: number, to: number): Promise<RevisionRecord[]> {
+  const records: RevisionRecord[] = []
+  for await (const record of (await caughtUp(client, to)).records(from, to)) records.push(record)
+  return records
+}
+
+const keysIn = (records: readonly RevisionRecord[]): string[] =>
+  records.flatMap(({ changes }) => changes.map(({ key }) => Buffer.from(key).toString()))
+
+describe('the archive of one node', () => {
+  const data = temporaryFolder()
+  const target = new Target()
+  let node: LiveNode
+  let client: BalsaClient
+  const run = (...args: string[]) => balsa(node.clientAddress, ...args)
+  const put = async (key: string, value = 'v') => (await client.put(key, value)).revision
+  async function start(): Promise<void> {
+    node = await startLiveNode({ data })
+    client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 30_000 })
+    await allFeatures([node])
+  }
+  async function stop(): Promise<void> {
+    await client.close()
+    await node.stop()
+  }
+  before(start)
+  after(stop)
+
+  it('does not start at a target that cannot be used', async () => {
+    target.become('away')
+    assert.match(await run('archive', 'start', target.path), /^2 .*nothing was changed.*A file is in the way/)
+    assert.match(await run('archive', 'start', join(data, 'copy')), /^2 .*in the data directory/)
+    assert.match(await run('archive', 'start', ''), /^2 .*the target is empty/)
+    assert.match(await run('archive', 'status'), /^3 No archive is on/)
+    target.become('first')
+  })
+
+  it('begins with a base, and keeps its folder when a rule changes', async () => {
+    await put('before')
+    assert.match(await run('archive', 'start', target.path, '--archive-lag', '100ms'), /^0 .*100ms.*30d/)
+    await caughtUp(client)
+    assert.match(await run('archive', 'start', target.path, '--keep', '7d'), /^0 .*100ms.*7d/)
+    assert.match(await run('archive', 'start', temporaryFolder()), /^2 .*archive stop` first/)
+    const { folder } = await caughtUp(client)
+    assert.deepEqual(
+      readdirSync(target.path).filter((name) => !name.startsWith('.')),
+      [folder],
+    )
+    assert.match(await run('archive', 'status'), /^0 .*is up to date/)
+  })
+
+  it('tells of a target that is away, and loses nothing over a restart meanwhile', async () => {
+    target.become('away')
+    const first = await put('a')
+    await client.put('leased', 'v', { ttlMs: 600_000 })
+    await client.delete('leased')
+    await stop()
+    await start()
+    await statusWhen(client, ({ error }) => error.includes('cannot be used'))
+    assert.match(await run('archive', 'status'), /^3 .*cannot be written, and is .* behind/)
+    assert.match(await run('status'), /^0 .*cannot be written/)
+    assert.match(
+      await (await fetch(`http://${node.clientAddress}/metrics`)).text(),
+      /^balsa_archive_failing 1$/m,
+    )
+    target.become('first')
+    const records = await archived(client, first - 1, await put('b'))
+    assert.deepEqual(keysIn(records), ['a', 'leased', 'leased', 'b'])
+    assert.ok(records.every(({ timeMs }) => timeMs !== undefined))
+    assert.equal(records[1]!.leases[0]!.ttlMs, 600_000)
+  })
+
+  it('writes a large revision in parts', async () => {
+    const keys = ['p', 'q', 'r', 's', 't']
+    const { revision } = await client.putMany(keys.map((key) => [key, 'v'.repeat(150_000)] as const))
+    const records = await archived(client, revision - 1, revision)
+    assert.deepEqual(keysIn(records), keys)
+    assert.deepEqual(
+      records.map(({ offset, more }) => `${offset} ${more}`),
+      ['0 true', '2 true', '4 false'],
+    )
+  })
+
+  it('names the revisions that were compacted too early, and goes on from a new base', async () => {
+    target.become('away')
+    const lost = await put('lost')
+    const kept = await put('kept')
+    await client.compact(kept)
+    await stop()
+    target.become('first')
+    await start()
+    await caughtUp(client, kept)
+    assert.match(await run('archive', 'status'), new RegExp(`Revisions ${lost} to ${lost} are missing`))
+  })
+
+  it('begins again at a target that was emptied', async () => {
+    const archive = await caughtUp(client)
+    target.become('away')
+    const revision = await put('c')
+    await statusWhen(client, ({ error }) => error !== '')
+    target.become('empty')
+    await until('a new base', async () => spansOf(await archive.catalog()).at(-1)?.last === revision)
+  })
+
+  it('records users and rights, and lets only root stop it', async () => {
+    const from = await put('d')
+    for (const line of ['user add root long-password', 'user add web long-password', 'auth enable'])
+      assert.match(await run(...line.split(' ')), /^0/)
+    const as = (user: string, ...args: string[]) => run('--user', `${user}:long-password`, ...args)
+    assert.match(await as('root', 'put', 'e', 'v'), /^0/)
+    const records = await archived(client, from, from + 1)
+    assert.equal(rightsTable.decode(records.at(-2)!.rights!).users.length, 2)
+    assert.equal(records.at(-1)!.user, 'root')
+    assert.match(await as('web', 'archive', 'stop'), /^[1-9].*role root/)
+    assert.match(await as('root', 'archive', 'stop'), new RegExp(`^0 Stopped.*ends at revision ${from + 1}`))
+    assert.match(await run('archive', 'status'), /^3 No archive is on/)
+  })
+})
+
+describe('the archive of a cluster', () => {
+  it('starts through a follower but not for a web page, and outlives its leader', async () => {
+    await using cluster = await LiveCluster.start(temporaryFolder(), 3, 'archived')
+    const { client, nodes, addresses } = cluster
+    await allFeatures(nodes)
+    const target = new Target()
+    const request = { location: target.path, lagMs: 100, keepMs: 0 }
+    for (const address of addresses) {
+      const asked = ask(address, setArchiveMethod, request, 30_000, {
+        headers: { origin: 'http://localhost' },
+      })
+      await assert.rejects(asked, { code: 'PERMISSION_DENIED' })
+    }
+    const leader = async () =>
+      Number((await until('a leader', async () => (await client.status()).leader ?? undefined)).slice(1)) - 1
+    // On a busy machine, an election may come in between.
+    await until('the start', async () =>
+      ask(addresses[((await leader()) + 1) % 3]!, setArchiveMethod, request, 30_000).catch(() => false),
+    )
+    await caughtUp(client)
+    target.become('away')
+    const first = await client.put('old', 'v')
+    await nodes[await leader()]!.kill()
+    target.become('first')
+    const last = await client.put('new', 'v')
+    assert.deepEqual(keysIn(await archived(client, first.revision - 1, last.revision)), ['old', 'new'])
+  })
+
+  it('takes only callers on the same machine for local', () => {
+    const isLocal = (remoteAddress: string, header = 'te') =>
+      isLocalCall({ remoteAddress, localAddress: '192.0.2.1' }, new Map([[header, 'x']]))
+    for (const address of ['127.0.0.1', '::1', '::ffff:127.0.0.2', '192.0.2.1'])
+      assert.ok(isLocal(address), address)
+    for (const address of ['192.0.2.2', '::12', '::ffff:192.0.2.127']) assert.ok(!isLocal(address), address)
+    assert.ok(!isLocal('127.0.0.1', 'x-forwarded-for'))
+  })
+})
