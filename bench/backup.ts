@@ -79,7 +79,8 @@ export async function measureBackup(
   }
 }
 
-async function inBatches(count: number, work: (keys: string[]) => Promise<void>): Promise<void> {
+/** Works through `key/0` and the following keys, several batches at a time. */
+export async function inBatches(count: number, work: (keys: string[]) => Promise<void>): Promise<void> {
   let next = 0
   const caller = async (): Promise<void> => {
     while (next < count) {
@@ -115,7 +116,8 @@ interface Took {
   readonly peakMb: number
 }
 
-async function balsa(args: readonly string[]): Promise<Took> {
+/** Runs a command in a process of its own, and measures it. */
+export async function balsa(args: readonly string[]): Promise<Took> {
   const began = performance.now()
   const child = spawn(process.env.BALSA_NODE ?? process.execPath, [CLI, ...args], {
     stdio: ['ignore', 'ignore', 'inherit'],

@@ -1,6 +1,7 @@
 import { writeFile } from 'node:fs/promises'
 import Table from 'cli-table3'
 import { Command } from 'commander'
+import { measureArchive } from './archive.ts'
 import { measureAvailability, type Availability } from './availability.ts'
 import { measureBackup } from './backup.ts'
 import type { KeyDistribution } from './keys.ts'
@@ -30,6 +31,7 @@ interface Options extends MeasureOptions {
   readonly availability?: boolean
   readonly startUp?: boolean
   readonly console?: boolean
+  readonly archive?: boolean
   readonly backup?: boolean
   readonly watchers?: number
   readonly leases?: number
@@ -101,6 +103,7 @@ const program = new Command('bench')
   )
   .option('--watchers <n>', 'so many watchers of what is put, instead of load', wholeNumber)
   .option('--leases <n>', 'so many leases that one client keeps alive, instead of load', wholeNumber)
+  .option('--archive', 'an archive of --keys keys, and the ways back from it, instead of load')
   .option('--backup', 'backup, verification and restore of --keys keys, instead of load')
   .option(
     '--console',
@@ -118,6 +121,7 @@ async function bench(options: Options): Promise<void> {
     return printFigures(options, await measureWatch({ ...figures, watchers: options.watchers }, say))
   if (options.leases !== undefined)
     return printFigures(options, await measureLeases({ leases: options.leases }, say))
+  if (options.archive) return printFigures(options, await measureArchive(figures, say))
   if (options.backup) return printFigures(options, await measureBackup(figures, say))
   if (options.snapshot) return printFigures(options, await measureSnapshot(figures, say))
   if (options.console)

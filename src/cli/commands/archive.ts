@@ -8,6 +8,7 @@ import type { Invocation } from '../context.ts'
 import { ExitCode, UsageError } from '../failure.ts'
 import { durationOption } from '../option-values.ts'
 import { type Call, printResult, withClient } from '../with-client.ts'
+import { addArchiveReading } from './archive-reading.ts'
 
 /** The leader waits for a silent target for less than this, so its reason arrives in time. In milliseconds. */
 const SET_MS = 20_000
@@ -20,6 +21,7 @@ export function addArchive(program: Command, invocation: Invocation): void {
   addStart(group, invocation)
   addStop(group, invocation)
   addStatus(group, invocation)
+  addArchiveReading(group, invocation)
 }
 
 function addStart(group: Command, invocation: Invocation): void {

@@ -2,9 +2,20 @@ import { randomBytes } from 'node:crypto'
 import { rmdirSync, accessSync, constants, readdirSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { Option, type Command } from 'commander'
+import type { Moment, Timeline } from '../../archive/reader/timeline.ts'
 import { systemClock } from '../../clock.ts'
 import type { Restored, Restoring } from '../../storage/backup/restoring.ts'
-import { counted, openBackupFile, summaryJson, summaryWords, type BackupSource } from '../backup-file.ts'
+import {
+  addMomentOptions,
+  chooseMoment,
+  isArchive,
+  type MomentFlags,
+  momentJson,
+  momentWords,
+  openTimeline,
+  reporting,
+} from '../archive-source.ts'
+import { counted, openBackupFile, summaryJson, summaryWords } from '../backup-file.ts'
 import {
   fileEntry,
   markUnfinished,
@@ -19,11 +30,12 @@ import { parseDirectory, parseRevision, wholeNumber } from '../option-values.ts'
 import { UsageError } from '../failure.ts'
 import { followed, syncPath } from '../files.ts'
 import { globalOptions } from '../global-options.ts'
-import { showProgress } from '../progress.ts'
+import { type Progress, showProgress } from '../progress.ts'
 import { interruptible } from '../signals.ts'
 import { makePrivateDirectory } from '../../storage/private-directory.ts'
 
-interface RestoreFlags {
+interface RestoreFlags extends MomentFlags {
+  readonly moment?: string
   readonly dir?: string
   readonly nodes?: number
   readonly node?: string
@@ -31,6 +43,16 @@ interface RestoreFlags {
   readonly members?: string[]
   readonly clusterName?: string
   readonly firstRevision?: number
+}
+
+/** A backup file, or a moment of an archive. */
+interface Origin {
+  /** In bytes; 0 if not known. */
+  readonly size: number
+  read(progress: Progress): Pick<Restoring, 'name' | 'source' | 'changes'>
+  /** Describes what was restored, for people and for `--json`. */
+  words(restored: Restored): string
+  json(restored: Restored): object
 }
 
 /** The nodes to restore, and how to finish. */
@@ -43,12 +65,15 @@ interface Plan extends Pick<Restoring, 'members' | 'nodes'> {
   readonly advice: string
 }
 
-/** `balsa restore FILE`: makes the data directories of a new cluster from a backup. */
+/** `balsa restore FILE`: makes the data directories of a new cluster from a backup or an archive. */
 export function addRestore(program: Command, invocation: Invocation): void {
   const command = program
     .command('restore')
-    .description('make a new cluster from a backup: all nodes on this machine, or one node')
-    .argument('<file>', 'what `balsa backup` wrote; - is standard input')
+    .description('make a new cluster from a backup or an archive: all nodes on this machine, or one node')
+    .argument(
+      '<file>',
+      'what `balsa backup` wrote (- is standard input), or an archive: s3://bucket/path or a folder',
+    )
     .addOption(
       new Option('--dir <dir>', 'a new or empty directory, for `balsa cluster start --dir`').argParser(
         parseDirectory,
@@ -85,6 +110,13 @@ export function addRestore(program: Command, invocation: Invocation): void {
       'the revision at which the new cluster begins, the same for all nodes (default: far above those of the old one)',
     ).argParser(parseRevision),
   )
+  addMomentOptions(command).addOption(
+    new Option(
+      '--moment <id>',
+      'the same moment of an archive on each machine; --node tells its id',
+    ).conflicts(['at', 'revision', 'base']),
+  )
+  command.addHelpText('after', '\nAn archive is restored to its newest moment unless you choose another.')
   command.action(async (file: string, flags: RestoreFlags) => await restore(file, flags, command, invocation))
 }
 
@@ -97,42 +129,98 @@ async function restore(
   const { context } = invocation
   const { json } = globalOptions(command, context.env)
   await interruptible(context.signals, async (signal) => {
-    const source = await openBackupFile(file, context, signal)
+    const origin = await (isArchive(file) ? fromArchive : fromBackup)(file, flags, context, signal)
     const plan = flags.node === undefined ? await planLocal(flags, context.self) : await planNode(flags)
     const nameOf = (oldName: string) => flags.clusterName ?? newName(oldName)
     const { clusterName, summary } = await fill(
       plan,
-      source,
+      origin,
       { nameOf, firstRevision: flags.firstRevision, signal },
       context,
     )
     const { revision } = summary
     const nodes = plan.nodes.map(({ id }) => id)
-    const done = { clusterName, nodes, revision, backup: summaryJson(summary) }
+    const done = { clusterName, nodes, revision, ...origin.json(summary) }
     const words =
-      `Restored ${summaryWords(summary)},\nas the new cluster "${clusterName}", which continues at revision ${revision}. ` +
+      `Restored ${origin.words(summary)},\nas the new cluster "${clusterName}", which continues at revision ${revision}. ` +
       plan.advice
     await write(context.stdout, `${json ? JSON.stringify(done) : words}\n`)
   })
 }
 
+async function fromBackup(
+  file: string,
+  flags: RestoreFlags,
+  context: CliContext,
+  signal: AbortSignal,
+): Promise<Origin> {
+  const { name, size, bytes } = await openBackupFile(file, context, signal)
+  const flag = (['at', 'revision', 'base', 'moment'] as const).find((flag) => flags[flag] !== undefined)
+  if (flag !== undefined)
+    throw new UsageError(`--${flag} needs an archive: ${name} is a backup, which holds one moment`)
+  return {
+    size,
+    read: (progress) => ({ name, source: counted(bytes, (count) => progress.at(count)) }),
+    words: summaryWords,
+    json: (restored) => ({ backup: summaryJson(restored) }),
+  }
+}
+
+async function fromArchive(
+  place: string,
+  flags: RestoreFlags,
+  context: CliContext,
+  signal: AbortSignal,
+): Promise<Origin> {
+  const { materialOf } = await import('../../archive/reader/rebuilding.ts')
+  const timeline = await openTimeline(place, context, signal)
+  const moment =
+    flags.moment === undefined ? await chooseMoment(timeline, flags) : momentOf(flags.moment, timeline)
+  const words = momentWords(timeline, moment, flags)
+  // Clocks and zones differ, and the archive may grow from one machine to the next. Members that begin differently never agree.
+  if (flags.node !== undefined && flags.members?.length !== 1 && flags.moment === undefined) {
+    throw new UsageError(
+      `all members must be restored to exactly the same moment. For ${words}, ` +
+        `give this on each machine, without --at or --revision: --moment ${idOf(moment)}`,
+    )
+  }
+  return {
+    size: 0,
+    read: (progress) => materialOf(timeline.archive, moment, reporting(progress, signal)),
+    words: ({ head }) => `cluster "${head.clusterName}" at ${words}`,
+    json: () => ({ archive: momentJson(timeline, moment, flags) }),
+  }
+}
+
+function idOf({ revision, base, untilMs }: Moment): string {
+  return `${revision}-${base.timeMs}-${untilMs}`
+}
+
+function momentOf(id: string, { catalog, archive }: Timeline): Moment {
+  const [, revision = 0, baseMs, untilMs = 0] = /^(\d+)-(\d+)-(\d{13})$/.exec(id)?.map(Number) ?? []
+  const base = catalog.bases.findLast((base) => base.timeMs === baseMs && base.revision <= revision)
+  if (base === undefined)
+    throw new UsageError(`${archive.location} has no moment ${id}. Leave out --moment to be told one`)
+  return { base, revision, untilMs }
+}
+
 /** Carries out the plan. If that fails, removes everything that was created. */
 async function fill(
   plan: Plan,
-  { name, size, bytes }: BackupSource,
+  origin: Origin,
   options: Pick<Restoring, 'nameOf' | 'firstRevision' | 'signal'>,
   { stderr }: CliContext,
 ): Promise<{ clusterName: string; summary: Restored }> {
   const { discardRestored, restoreBackup } = await import('../../storage/backup/restoring.ts')
   const begun: string[] = []
   try {
-    using progress = showProgress(stderr, 'Restoring', size)
+    using progress = showProgress(stderr, 'Restoring', origin.size)
     let clusterName = ''
     const summary = await restoreBackup({
-      ...{ members: plan.members, nodes: plan.nodes, signal: options.signal, name },
+      ...{ members: plan.members, nodes: plan.nodes, signal: options.signal },
       nameOf: (oldName) => (clusterName = options.nameOf(oldName)),
       firstRevision: options.firstRevision,
-      source: counted(bytes, (count) => progress.at(count)),
+      ...origin.read(progress),
       clock: systemClock({ keepAlive: true }),
       began: (directory) => begun.push(directory),
     })
@@ -183,7 +271,7 @@ async function planLocal(flags: RestoreFlags, self: readonly string[]): Promise<
 }
 
 /** Plans one node's data directory. The identity is written last, and no node starts without it. */
-async function planNode({ node, data, members, clusterName, nodes }: RestoreFlags): Promise<Plan> {
+async function planNode({ node, data, members, clusterName, nodes, moment }: RestoreFlags): Promise<Plan> {
   if (nodes !== undefined)
     throw new UsageError('--nodes is only for --dir; with --node give --members n1,n2,…')
   if (node === undefined || data === undefined || members === undefined || clusterName === undefined) {
@@ -198,7 +286,7 @@ async function planNode({ node, data, members, clusterName, nodes }: RestoreFlag
     members,
     nodes: [{ id: node, directory: directory.path }],
     advice:
-      'Restore the other members from the same file; start each with\n' +
+      `Restore the other members from the same ${moment === undefined ? 'file' : 'moment'}; start each with\n` +
       `  npx balsa serve --id ${quote(node)} --data ${quote(data)} --cluster-name ${quote(clusterName)} --peers …`,
     finish: async () => {},
     abandon: () => directory.discard(),

@@ -24,6 +24,7 @@ import { PeersFile, PEERS_FILE } from '../peers-file.ts'
 import { STATE } from '../state/state-directories.ts'
 import { BACKUP_WITH_PACKS, type BackupFileHead } from './format.ts'
 import { readBackup, type BackupSummary } from './content.ts'
+import { type LaterChanges, replayChanges } from './replaying.ts'
 
 /** File systems create this folder at their root. A directory that contains only this counts as empty. */
 const LOST_AND_FOUND = 'lost+found'
@@ -38,6 +39,8 @@ export interface Restoring {
   readonly source: AsyncIterable<Uint8Array>
   /** The name of the backup, for messages. */
   readonly name: string
+  /** Applied on top of the backup. */
+  readonly changes?: LaterChanges | undefined
   readonly clock: Clock
   /** Returns the new cluster's name. With the same members, it must differ from the old one: see `clusterIdOf`. */
   readonly nameOf: (oldName: string) => string
@@ -66,7 +69,7 @@ export interface Restoring {
  * directories stay after an error: see `discardRestored`.
  */
 export async function restoreBackup(restoring: Restoring): Promise<Restored> {
-  const { source, name, clock, nameOf, members, nodes, signal } = restoring
+  const { source, name, changes, clock, nameOf, members, nodes, signal } = restoring
   const disks: { readonly id: NodeId; readonly disk: NodeDisk }[] = []
   for (const { id, directory } of nodes) disks.push({ id, disk: await emptyDisk(directory) })
   for (const { disk } of disks) {
@@ -83,10 +86,16 @@ export async function restoreBackup(restoring: Restoring): Promise<Restored> {
     isOld = format === BACKUP_WITH_PACKS
     clusterName = nameOf(head.clusterName)
     assertOtherCluster(head, clusterName, members)
-    if (restoring.firstRevision !== undefined) assertPossible(restoring.firstRevision, head)
+    if (restoring.firstRevision !== undefined)
+      assertPossible(restoring.firstRevision, (changes ?? head).revision)
   }
   const summary = await closing(store, () => readBackup(source, { name, destination, begun }))
   if (isOld) await convertInPlace(first, clock)
+  if (changes !== undefined) {
+    const state = new LevelStateStore({ disk: first, name: FIRST_STATE, clock, createIfMissing: false })
+    await state.open()
+    await closing(state, () => replayChanges(state, changes))
+  }
   const clusterId = Buffer.from(summary.head.clusterId, 'hex')
   const { firstRevision = nodes.length === members.length ? revisionOfNow() : undefined } = restoring
   const { boundary, revision } = await inheritState(first, FIRST_STATE, clock, { clusterId, firstRevision })
@@ -150,7 +159,7 @@ function assertOtherCluster(head: BackupFileHead, clusterName: string, members: 
 }
 
 /** Throws if a cluster cannot begin at this revision. */
-function assertPossible(firstRevision: number, { revision }: BackupFileHead): void {
+function assertPossible(firstRevision: number, revision: number): void {
   if (firstRevision > revision && firstRevision <= MAX_FIRST_REVISION) return
   throw new ConfigurationError(
     `The restored cluster cannot begin at revision ${firstRevision}: the backup is at revision ${revision}, and the highest ` +

@@ -14,7 +14,7 @@ import type { WholeLog } from './rebuild.ts'
 const PAGE_BYTES = 1024 * 1024
 
 /** The most changes in memory before a checkpoint is written, in bytes. */
-const MAX_UNWRITTEN_BYTES = 32 * 1024 * 1024
+export const MAX_UNWRITTEN_BYTES = 32 * 1024 * 1024
 
 /** A copy of a data directory's contents, in the form in which a running node sends one. */
 export interface DirectoryCopy {
@@ -114,7 +114,8 @@ async function applyLog(store: StateStore, { store: log, recovered }: WholeLog):
   return machine
 }
 
-async function checkpoint(store: StateStore, machine: KvStateMachine): Promise<void> {
+/** Writes everything that a state machine without a node has applied. */
+export async function checkpoint(store: StateStore, machine: KvStateMachine): Promise<void> {
   const changes = machine.freeze()
   if (changes === undefined) return
   await store.writeCheckpoint(changes, PAGE_BYTES)

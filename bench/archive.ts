@@ -1,0 +1,67 @@
+import { randomBytes } from 'node:crypto'
+import { mkdtemp, readdir, rm, stat } from 'node:fs/promises'
+import { loadavg, tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { BalsaClient } from '../src/index.ts'
+import { type BackupOptions, balsa, inBatches } from './backup.ts'
+import { startLocalCluster } from './local-cluster.ts'
+
+/** Fills a cluster, archives it to a folder, changes a tenth of the keys, and times each way back. Values compress to about half. */
+export async function measureArchive(
+  { nodes, keys, valueBytes }: BackupOptions,
+  say: (text: string) => void,
+): Promise<Record<string, string>> {
+  const directory = await mkdtemp(join(tmpdir(), 'balsa-bench-archive-'))
+  const place = join(directory, 'archive')
+  const results: Record<string, string> = {}
+  const keep = (name: string, value: string): void => {
+    results[name] = value
+    say(`${name}: ${value}`)
+  }
+  try {
+    {
+      await using cluster = await startLocalCluster(nodes)
+      await using client = new BalsaClient({ endpoints: [...cluster.endpoints], timeoutMs: 60_000 })
+      const put = async (batch: string[]): Promise<void> => {
+        await client.putMany(
+          batch.map((key) => [key, randomBytes(Math.ceil(valueBytes / 2)).toString('hex')]),
+        )
+      }
+      await inBatches(keys, put)
+      say(`${keys} keys are there`)
+      const began = performance.now()
+      await balsa(['archive', 'start', place, '--endpoints', cluster.endpoints.join(',')])
+      await archived(client)
+      keep('first base', `${((performance.now() - began) / 1000).toFixed(1)} s`)
+      await inBatches(Math.ceil(keys / 10), put)
+      await archived(client)
+    }
+    let bytes = 0
+    for (const name of await readdir(place, { recursive: true }))
+      bytes += (await stat(join(place, name))).size
+    keep('size', `${Math.round(bytes / 1e6)} MB`)
+    for (const [name, args] of Object.entries({
+      restore: ['restore', place, '--dir', join(directory, 'restored'), '--nodes', `${nodes}`],
+      log: ['archive', 'log', 'key/1', '--from', place],
+      get: ['archive', 'get', 'key/1', '--from', place],
+      verify: ['archive', 'verify', place],
+    })) {
+      const { seconds, peakMb } = await balsa(args)
+      keep(name, `${seconds.toFixed(1)} s, at most ${peakMb} MB of memory`)
+    }
+    keep('load average', loadavg()[1]!.toFixed(1))
+    return results
+  } finally {
+    await rm(directory, { recursive: true, force: true })
+  }
+}
+
+/** Waits until the archive has a base and the newest revision. */
+async function archived(client: BalsaClient): Promise<void> {
+  for (; ; await sleep(100)) {
+    const leader = (await client.status()).nodes.find(({ role }) => role === 'leader')
+    if (leader?.archive?.error) throw new Error(leader.archive.error)
+    if (leader?.archive?.baseAtMs && leader.archive.revision >= leader.revision!) return
+  }
+}

@@ -1,0 +1,124 @@
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import type { Clock } from '../../clock.ts'
+import { BrokenInvariantError, DamagedDataError } from '../../errors.ts'
+import type { KeyEntry, StateMachine } from '../../kv/types.ts'
+import { readBackup } from '../../storage/backup/content.ts'
+import { type LaterChanges, replayChanges } from '../../storage/backup/replaying.ts'
+import { NodeDisk } from '../../storage/node-disk.ts'
+import { nowhere } from '../../storage/snapshot/builder.ts'
+import { LevelStateStore } from '../../storage/state/level-state-store.ts'
+import { keyAfter, prefixEnd, WHOLE_RANGE } from '../../wire/range.ts'
+import type { RevisionRecord } from '../../wire/revision-record.ts'
+import type { Archive } from '../archive.ts'
+import { reachOf } from '../catalog.ts'
+import type { Moment, Timeline } from './timeline.ts'
+
+/** Changes are replayed, and entries are read, in batches of about this size. */
+const BATCH_BYTES = 256 * 1024
+
+/** The approximate size of a record or a change without keys and values. */
+const OVERHEAD_BYTES = 24
+
+/** The backup and the changes that make up a moment. Each can be read once. */
+export interface Material {
+  /** The name of the base, for messages. */
+  readonly name: string
+  readonly source: AsyncIterable<Uint8Array>
+  readonly changes: LaterChanges
+}
+
+/** Is told the size of each piece that was read, uncompressed. It may throw to end the work. */
+export type OnRead = (bytes: number) => void
+
+/** Prepares to read a moment. */
+export function materialOf(archive: Archive, { base, revision, untilMs }: Moment, onRead: OnRead): Material {
+  async function* source(): AsyncGenerator<Uint8Array> {
+    for await (const piece of archive.readBase(base)) {
+      onRead(piece.length)
+      yield piece
+    }
+  }
+  async function* batches(): AsyncGenerator<RevisionRecord[]> {
+    const batch: RevisionRecord[] = []
+    let bytes = 0
+    for await (const record of archive.records(base.revision, revision)) {
+      const { changes, offset, timeMs = 0 } = record
+      if (record.revision === revision && changes.length + offset === 0 && timeMs > untilMs) continue
+      batch.push(record)
+      bytes += OVERHEAD_BYTES + (record.rights?.length ?? 0)
+      for (const { key, value } of changes) bytes += OVERHEAD_BYTES + key.length + (value?.length ?? 0)
+      if (bytes < BATCH_BYTES || record.more) continue
+      onRead(bytes)
+      yield batch.splice(0)
+      bytes = 0
+    }
+    if (batch.length > 0) yield batch
+  }
+  return {
+    name: `${archive.store.location}/${base.name}`,
+    source: source(),
+    changes: { revision, batches: batches() },
+  }
+}
+
+/** Rebuilds a state in a temporary folder, because it may not fit into memory, and removes it after `use`. */
+export async function withState(
+  { name, source, changes }: Material,
+  clock: Clock,
+  use?: (state: StateMachine) => Promise<void>,
+): Promise<void> {
+  const folder = await mkdtemp(join(tmpdir(), 'balsa-archive-'))
+  try {
+    const store = new LevelStateStore({
+      disk: await NodeDisk.open(folder),
+      name: 'state',
+      clock,
+      createIfMissing: true,
+    })
+    await store.open()
+    try {
+      const keptOpen = { write: store.write.bind(store), close: async () => {} }
+      await readBackup(source, { name, destination: { ...nowhere(), store: keptOpen } })
+      const state = await replayChanges(store, changes)
+      await use?.(state)
+    } finally {
+      await store.close()
+    }
+  } finally {
+    await rm(folder, { recursive: true, force: true })
+  }
+}
+
+/** Reads the entries with a prefix in order, a page at a time. */
+export function* entriesOf(state: StateMachine, prefix: Uint8Array): Generator<KeyEntry[]> {
+  for (let from = prefix; ;) {
+    const read = state.readRange({ ...WHOLE_RANGE, from, to: prefixEnd(prefix) }, 0, BATCH_BYTES)
+    let found
+    while (found === undefined) found = read.advance(BATCH_BYTES)
+    if ('code' in found) throw new BrokenInvariantError(found.message)
+    const entries = [...found.entries]
+    yield entries
+    if (!found.rest.more) return
+    from = keyAfter(entries.at(-1)!.key)
+  }
+}
+
+/** Rebuilds every base, and replays the changes up to the next one. Throws one DamagedDataError that names all damage. */
+export async function verifyAll(timeline: Timeline, clock: Clock, onRead: OnRead): Promise<void> {
+  const { archive, catalog, end } = timeline
+  const damage = new Set<string>()
+  for (const [i, base] of catalog.bases.entries()) {
+    const next = catalog.bases[i + 1]
+    const revision =
+      next === undefined ? end.revision : Math.min(next.revision, reachOf(catalog, base.revision))
+    try {
+      await withState(materialOf(archive, { base, revision, untilMs: Infinity }, onRead), clock)
+    } catch (error) {
+      if (!(error instanceof DamagedDataError)) throw error
+      damage.add(error.message)
+    }
+  }
+  if (damage.size > 0) throw new DamagedDataError([...damage].join('\n'))
+}

@@ -1,0 +1,145 @@
+import { CompactedError, DamagedDataError, InvalidArgumentError } from '../../errors.ts'
+import type { RevisionRecord } from '../../wire/revision-record.ts'
+import type { Archive } from '../archive.ts'
+import { type Base, type Catalog, catalogOf, reachOf, type Span, spansOf } from '../catalog.ts'
+
+/** A state of the archived cluster, and the base from which it is rebuilt. */
+export interface Moment {
+  readonly base: Base
+  readonly revision: number
+  /** Leases and rights change between revisions, too. After the last revision, they count up to this time. */
+  readonly untilMs: number
+}
+
+/** The moments of an archive, as of one listing. Times are in milliseconds since 1970. */
+export class Timeline {
+  readonly archive: Archive
+  readonly catalog: Catalog
+  /** The newest revision and time of anything in the archive. */
+  readonly end: { readonly revision: number; readonly timeMs: number }
+  readonly #formatTime: (ms: number) => string
+
+  private constructor(archive: Archive, catalog: Catalog, formatTime: (ms: number) => string) {
+    const { bases, segments } = catalog
+    this.archive = archive
+    this.catalog = catalog
+    this.#formatTime = formatTime
+    this.end = {
+      revision: segments.reduce((most, { last }) => Math.max(most, last), bases.at(-1)!.revision),
+      timeMs: [...bases, ...segments].reduce((most, { timeMs }) => Math.max(most, timeMs), 0),
+    }
+  }
+
+  /** Lists an archive that has a base. `formatTime` writes the times in messages. */
+  static async of(archive: Archive, formatTime: (ms: number) => string): Promise<Timeline> {
+    // A listing can miss segments that are merged meanwhile. The next one has their replacement.
+    const listings = [await archive.catalog(), await archive.catalog()]
+    const objects = listings.flatMap(({ bases, segments }) => [...bases, ...segments])
+    const { segments } = catalogOf([...new Map(objects.map((object) => [object.name, object])).values()])
+    return new Timeline(archive, { bases: listings[1]!.bases, segments }, formatTime)
+  }
+
+  /** The revisions between the oldest base and the end that cannot be restored. */
+  get gaps(): Span[] {
+    return spansOf(this.catalog)
+      .map(({ last }, i, spans) => ({
+        first: last + 1,
+        last: (spans[i + 1]?.first ?? this.end.revision + 1) - 1,
+      }))
+      .filter(({ first, last }) => first <= last)
+  }
+
+  /** The revisions and times that can be restored, in words. */
+  get extent(): string {
+    const spans = spansOf(this.catalog).map(({ first, last }) => `${first} to ${last}`)
+    const [from, to] = [this.catalog.bases[0]!, this.end].map(({ timeMs }) => this.#formatTime(timeMs))
+    return `revisions ${spans.join(' and ')}, from ${from} to ${to}`
+  }
+
+  /**
+   * Finds the moment before the next revision was made. Throws CompactedError if it is too old or in a gap, InvalidArgumentError if
+   * it is too new, and DamagedDataError if segments were lost.
+   *
+   * @param newestBase passes over the bases after this revision
+   */
+  atRevision(revision: number, newestBase = revision): Moment {
+    if (revision > this.end.revision) {
+      const message = `Revision ${revision} is after the end of the archive, which has ${this.extent}.`
+      throw new InvalidArgumentError(message, { reason: 'FUTURE_REVISION' })
+    }
+    const limit = Math.min(revision, newestBase)
+    const base = this.catalog.bases.findLast((base) => base.revision <= limit)
+    if (base === undefined) throw this.#tooOld(`Revision ${limit}`)
+    const reach = reachOf(this.catalog, base.revision)
+    if (reach < revision) throw this.#inGap(`Revision ${revision}`, reach)
+    return { base, revision, untilMs: this.end.timeMs }
+  }
+
+  /** Finds the moment with all changes up to a time, and none after it. Throws like `atRevision`, and rather than guess. */
+  async atTime(untilMs: number, newestBase = Infinity): Promise<Moment> {
+    const time = this.#formatTime(untilMs)
+    const base = this.catalog.bases.findLast(
+      ({ timeMs, revision }) => timeMs <= untilMs && revision <= newestBase,
+    )
+    if (base === undefined) throw this.#tooOld(time)
+    const reach = reachOf(this.catalog, base.revision)
+    let revision = this.#reachedBy(untilMs, { first: base.revision, last: reach })
+    let undated = 0
+    for await (const { changes, timeMs, revision: next } of this.archive.records(revision, reach)) {
+      if (changes.length === 0) continue
+      if (timeMs === undefined) undated = next
+      else if (timeMs <= untilMs) revision = next
+      else break
+    }
+    if (undated > revision) {
+      throw new InvalidArgumentError(
+        `The archive does not know whether revisions ${revision + 1} to ${undated} were made before or after ${time}. ` +
+          'Look at them with `balsa archive log`, and give --revision.',
+      )
+    }
+    if (revision === reach && reach < this.end.revision) throw this.#inGap(time, reach)
+    return { base, revision, untilMs }
+  }
+
+  /** Reads the changes of keys between two times, oldest first. Those without a time are included if they may belong there. */
+  async *changes(sinceMs: number, untilMs: number): AsyncGenerator<RevisionRecord> {
+    for (const span of spansOf(this.catalog)) {
+      for await (const record of this.archive.records(this.#reachedBy(sinceMs - 1, span), span.last)) {
+        const { changes, timeMs = sinceMs } = record
+        if (changes.length === 0 || timeMs < sinceMs) continue
+        if (timeMs > untilMs) return
+        yield record
+      }
+    }
+  }
+
+  /** The last revision of a span that is older than a time, as far as the names of segments tell. */
+  #reachedBy(timeMs: number, { first, last }: Span): number {
+    let reached = first
+    for (const segment of this.catalog.segments) {
+      if (segment.last <= first || segment.last > last) continue
+      // An earlier time after this one can only come from a clock that is behind.
+      if (segment.timeMs > timeMs) break
+      reached = Math.max(reached, segment.last)
+    }
+    return reached
+  }
+
+  #tooOld(what: string): Error {
+    const message = `${what} is before the beginning of the archive, which has ${this.extent}.`
+    return new CompactedError(message, { oldestRevision: this.catalog.bases[0]!.revision })
+  }
+
+  #inGap(what: string, reach: number): Error {
+    const next = this.catalog.bases.find(({ revision }) => revision > reach)
+    if (next === undefined) {
+      return new DamagedDataError(
+        `${this.archive.location} has lost changes after revision ${reach}. The last moment before them is --revision ${reach}.`,
+      )
+    }
+    return new CompactedError(
+      `${what} is in a gap of the archive. The nearest moments are --revision ${reach} ` +
+        `and --revision ${next.revision} (${this.#formatTime(next.timeMs)}).`,
+    )
+  }
+}

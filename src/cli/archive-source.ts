@@ -1,0 +1,118 @@
+import { statSync } from 'node:fs'
+import { type Command, Option } from 'commander'
+import type { OnRead } from '../archive/reader/rebuilding.ts'
+import type { Moment, Timeline } from '../archive/reader/timeline.ts'
+import { InvalidArgumentError } from '../errors.ts'
+import type { CliContext } from './context.ts'
+import { UsageError } from './failure.ts'
+import { parseRevision } from './option-values.ts'
+import type { Progress } from './progress.ts'
+import { quote } from './shell-words.ts'
+import { formatTime, parseTime } from './times.ts'
+
+/** The options that choose a moment of an archive. */
+export interface MomentFlags {
+  readonly at?: number
+  readonly revision?: number
+  readonly base?: number
+}
+
+/** Adds `--at`, `--revision` and `--base` to a command. */
+export function addMomentOptions(command: Command): Command {
+  return command
+    .addOption(timeOption('--at <time>', 'the moment in the archive').conflicts('revision'))
+    .option('--revision <revision>', 'the moment as the last revision that it includes', parseRevision)
+    .option(
+      '--base <revision>',
+      'use no base after this revision, to get around a damaged one',
+      parseRevision,
+    )
+}
+
+/** An option whose value is a time, in milliseconds since 1970. */
+export function timeOption(flags: string, description: string): Option {
+  return new Option(
+    flags,
+    `${description}: 5m (ago), 10:31, '2026-12-24 10:31', 2026-12-24T10:31Z`,
+  ).argParser((text) => parseTime(text))
+}
+
+/** Tells an archive, which is a URL or a folder, from a backup file. */
+export function isArchive(place: string): boolean {
+  if (place === '-') return false
+  try {
+    return statSync(place).isDirectory()
+  } catch {
+    return /^[a-z][a-z\d]+:\/\//i.test(place)
+  }
+}
+
+/** Opens the archive in a place. Throws UsageError unless there is exactly one. */
+export async function openTimeline(
+  place: string,
+  { env }: CliContext,
+  signal: AbortSignal,
+): Promise<Timeline> {
+  const { openStore } = await import('../archive/stores/open.ts')
+  const { clustersIn } = await import('../archive/archive.ts')
+  const { Timeline } = await import('../archive/reader/timeline.ts')
+  const store = await openStore(place, { env, signal })
+  const found = await Promise.all(
+    (await clustersIn(store)).map((archive) => Timeline.of(archive, formatTime)),
+  )
+  if (found.length === 1) return found[0]!
+  if (found.length === 0) {
+    throw new UsageError(
+      `${store.location} has no archive, or its first base is not complete yet. ` +
+        'Name the place that `balsa archive start` was given, as this machine reaches it',
+    )
+  }
+  const lines = found
+    .sort((a, b) => b.end.timeMs - a.end.timeMs)
+    .map(({ archive, extent }) => `\n  ${quote(archive.location)}  ${extent}`)
+  throw new UsageError(`${store.location} has ${found.length} archives. Name one:${lines.join('')}`)
+}
+
+/** Finds the moment that the options ask for; by default the newest. */
+export async function chooseMoment(timeline: Timeline, { at, revision, base }: MomentFlags): Promise<Moment> {
+  if (at === undefined) return timeline.atRevision(revision ?? timeline.end.revision, base)
+  if (at <= Math.max(Date.now(), timeline.end.timeMs)) return await timeline.atTime(at, base)
+  throw new InvalidArgumentError(
+    `${formatTime(at)} is in the future. Check the zone, or leave out --at for the newest moment.`,
+    {
+      reason: 'FUTURE_REVISION',
+    },
+  )
+}
+
+/** Says which revision was taken, and how a time was understood. */
+export function momentWords({ end }: Timeline, { revision }: Moment, { at }: MomentFlags): string {
+  // An idle cluster and an archive that has stopped look the same, so the user has to know where it ends.
+  const newest =
+    revision === end.revision ? ` (the newest: the archive ends at ${formatTime(end.timeMs)})` : ''
+  return `${at === undefined ? '' : `${formatTime(at)}, which is `}revision ${revision}${newest}`
+}
+
+/** The same for `--json`. */
+export function momentJson(
+  { archive, end }: Timeline,
+  { revision, base }: Moment,
+  { at }: MomentFlags,
+): object {
+  return {
+    location: archive.location,
+    revision,
+    baseRevision: base.revision,
+    at: at === undefined ? null : new Date(at).toISOString(),
+    endsAt: new Date(end.timeMs).toISOString(),
+  }
+}
+
+/** Shows how much was read, and ends the reading at the signal. */
+export function reporting(progress: Progress, signal: AbortSignal): OnRead {
+  let total = 0
+  return (bytes) => {
+    signal.throwIfAborted()
+    progress.at((total += bytes))
+  }
+}

@@ -1,0 +1,241 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Command } from 'commander'
+import type { Timeline } from '../../archive/reader/timeline.ts'
+import { systemClock } from '../../clock.ts'
+import { UnavailableError } from '../../errors.ts'
+import {
+  addMomentOptions,
+  chooseMoment,
+  type MomentFlags,
+  momentJson,
+  momentWords,
+  openTimeline,
+  reporting,
+  timeOption,
+} from '../archive-source.ts'
+import { type CliContext, type Invocation, print, write } from '../context.ts'
+import { escapeField } from '../escape.ts'
+import { ExitCode, UsageError } from '../failure.ts'
+import { globalOptions } from '../global-options.ts'
+import { showProgress, tellWait } from '../progress.ts'
+import { interruptible } from '../signals.ts'
+import { formatTime } from '../times.ts'
+import { display, jsonEntry, jsonKey } from '../values.ts'
+import { type Call, withClient } from '../with-client.ts'
+
+interface Reading {
+  readonly timeline: Timeline
+  readonly context: CliContext
+  readonly json: boolean
+  readonly signal: AbortSignal
+}
+
+interface LogFlags {
+  readonly since?: number
+  readonly until?: number
+  readonly deleted?: boolean
+}
+
+const FROM_ADVICE = 'To read an archive without its cluster, give --from PLACE'
+
+/** The longest wait for the newest changes to reach the archive, and the time between two looks, in milliseconds. */
+const CATCH_UP_MS = 10_000
+const LOOK_MS = 200
+
+/** `balsa archive log`, `get` and `verify`. They read the archive themselves, and ask a cluster only where it is. */
+export function addArchiveReading(group: Command, invocation: Invocation): void {
+  const add = (name: string, description: string): Command =>
+    group
+      .command(name)
+      .description(description)
+      .option('--from <place>', 's3://bucket/path or a folder (default: the archive of the running cluster)')
+
+  add('log', 'show who changed or deleted which keys, and when')
+    .argument('[prefix]', 'such as jobs/ (default: all keys)')
+    .addOption(timeOption('--since <time>', 'leave out earlier changes'))
+    .addOption(timeOption('--until <time>', 'leave out later changes'))
+    .option('--deleted', 'show only deletions')
+    .action((prefix: string | undefined, flags: LogFlags, command: Command) =>
+      withArchive(command, invocation, (reading) => log(reading, Buffer.from(prefix ?? ''), flags)),
+    )
+  addMomentOptions(
+    add('get', 'print the entries with a prefix as they were at a moment, for `balsa import -`'),
+  )
+    .argument('<prefix>', 'such as config/; "" for all keys')
+    .action((prefix: string, flags: MomentFlags, command: Command) =>
+      withArchive(command, invocation, (reading) => get(reading, Buffer.from(prefix), flags)),
+    )
+  addMomentOptions(
+    add(
+      'verify',
+      'read all of the archive, or one moment, as a restore would; exits with 4 for damage, 1 for gaps',
+    ),
+  )
+    .argument('[place]', 'the same as --from')
+    .action((place: string | undefined, flags: MomentFlags, command: Command) =>
+      withArchive(command, invocation, (reading) => verify(reading, flags), place),
+    )
+}
+
+async function withArchive(
+  command: Command,
+  invocation: Invocation,
+  action: (reading: Reading) => Promise<number>,
+  place = command.opts<{ from?: string }>().from,
+): Promise<void> {
+  const { context } = invocation
+  const { json } = globalOptions(command, context.env)
+  if (place === undefined) {
+    await withClient(command, invocation, async (call) => {
+      place = await askForPlace(call)
+      return ExitCode.Ok
+    }).catch((cause: unknown) => {
+      throw cause instanceof UnavailableError
+        ? new UnavailableError(`${cause.message}. ${FROM_ADVICE}`, { cause })
+        : cause
+    })
+  }
+  invocation.exitCode = await interruptible(
+    context.signals,
+    async (signal) =>
+      action({ timeline: await openTimeline(place!, context, signal), context, json, signal }),
+    { withHangup: true },
+  )
+}
+
+/** Asks the cluster for its folder. Waits for the changes made so far, because the mistake may be only a second old. */
+async function askForPlace({ client, options, invocation }: Call): Promise<string> {
+  const { stderr } = invocation.context
+  using _wait = options.json
+    ? undefined
+    : tellWait(stderr, () => 'Waiting for the newest changes to reach the archive')
+  const deadline = performance.now() + CATCH_UP_MS
+  for (let wanted: number | undefined; ; await sleep(LOOK_MS)) {
+    const nodes = (await client.status()).nodes.filter(({ reachable }) => reachable)
+    const leader = nodes.find(({ role }) => role === 'leader')
+    const node = leader ?? nodes[0]
+    if (node === undefined) throw new UnavailableError('no node answers')
+    const { archive } = node
+    if (!archive?.location) throw new UsageError(`the cluster keeps no archive. ${FROM_ADVICE}`)
+    const place = `${archive.location.replace(/\/+$/, '')}/${archive.folder}`
+    wanted ??= node.revision ?? 0
+    if (archive.revision >= wanted) return place
+    if (leader !== undefined && !archive.error && performance.now() < deadline) continue
+    await write(
+      stderr,
+      `balsa: the archive may lack the newest changes; the cluster is at revision ${wanted}\n`,
+    )
+    return place
+  }
+}
+
+async function log(
+  { timeline, context, json, signal }: Reading,
+  prefix: Buffer,
+  flags: LogFlags,
+): Promise<number> {
+  const { since = 0, until = Infinity, deleted = false } = flags
+  const { stdout, stderr } = context
+  if (since > until)
+    throw new UsageError(`--since ${formatTime(since)} is after --until ${formatTime(until)}`)
+  for (const { first, last } of timeline.gaps)
+    await write(stderr, `balsa: the archive lacks revisions ${first} to ${last}\n`)
+  let count = 0
+  for await (const { revision, timeMs, user, changes } of timeline.changes(since, until)) {
+    signal.throwIfAborted()
+    const lines = changes
+      .filter(
+        ({ key, value }) =>
+          prefix.equals(key.subarray(0, prefix.length)) && (!deleted || value === undefined),
+      )
+      .map(({ key, value }) => {
+        const type = value === undefined ? 'delete' : 'put'
+        const time = timeMs === undefined ? null : new Date(timeMs)
+        if (json) return JSON.stringify({ revision, time, user: user ?? null, type, ...jsonKey(key, 'utf8') })
+        const fields = [
+          timeMs === undefined ? '-' : formatTime(timeMs),
+          `${revision}`,
+          user ?? '-',
+          type,
+          display(key, 'utf8'),
+        ]
+        // Escaped in a pipe, too: a key with a line break could blame somebody else.
+        return fields.map((field) => escapeField(field, { isTTY: true })).join('\t')
+      })
+    if (lines.length > 0) await print(stdout, `${lines.join('\n')}\n`)
+    count += lines.length
+  }
+  if (count === 0 && !json)
+    await write(stderr, `balsa: no such changes; the archive has ${timeline.extent}\n`)
+  return ExitCode.Ok
+}
+
+async function get(
+  { timeline, context, json, signal }: Reading,
+  prefix: Buffer,
+  flags: MomentFlags,
+): Promise<number> {
+  const { entriesOf, materialOf, withState } = await import('../../archive/reader/rebuilding.ts')
+  const moment = await chooseMoment(timeline, flags)
+  using progress = showProgress(context.stderr, 'Reading', 0)
+  const material = materialOf(timeline.archive, moment, reporting(progress, signal))
+  let keys = 0
+  await withState(material, systemClock({ keepAlive: true }), async (state) => {
+    progress[Symbol.dispose]()
+    for (const entries of entriesOf(state, prefix)) {
+      signal.throwIfAborted()
+      await print(
+        context.stdout,
+        entries.map((entry) => `${JSON.stringify(jsonEntry(entry, 'utf8'))}\n`).join(''),
+      )
+      keys += entries.length
+    }
+  })
+  const words = `${keys} ${keys === 1 ? 'key' : 'keys'} at ${momentWords(timeline, moment, flags)}`
+  await write(
+    context.stderr,
+    `${json ? JSON.stringify({ ...momentJson(timeline, moment, flags), keys }) : words}\n`,
+  )
+  return keys === 0 ? ExitCode.NotFound : ExitCode.Ok
+}
+
+async function verify({ timeline, context, json, signal }: Reading, flags: MomentFlags): Promise<number> {
+  const { materialOf, verifyAll, withState } = await import('../../archive/reader/rebuilding.ts')
+  const { archive, catalog, end, gaps } = timeline
+  const { location } = archive
+  const moment =
+    (flags.at ?? flags.revision ?? flags.base) === undefined ? undefined : await chooseMoment(timeline, flags)
+  {
+    using progress = showProgress(context.stderr, 'Verifying', 0)
+    const onRead = reporting(progress, signal)
+    const clock = systemClock({ keepAlive: true })
+    await (moment === undefined
+      ? verifyAll(timeline, clock, onRead)
+      : withState(materialOf(archive, moment, onRead), clock))
+  }
+  const tell = (result: object, words: string) =>
+    write(context.stdout, `${json ? JSON.stringify(result) : words}\n`)
+  if (moment !== undefined) {
+    await tell(
+      momentJson(timeline, moment, flags),
+      `${location} can be restored to ${momentWords(timeline, moment, flags)}.`,
+    )
+    return ExitCode.Ok
+  }
+  const { bases, segments } = catalog
+  const missing = gaps.map(({ first, last }) => `${first} to ${last}`).join(' and ')
+  await tell(
+    {
+      location,
+      firstRevision: bases[0]!.revision,
+      lastRevision: end.revision,
+      beginsAt: new Date(bases[0]!.timeMs),
+      endsAt: new Date(end.timeMs),
+      bases: bases.length,
+      segments: segments.length,
+      gaps,
+    },
+    `${location} ${missing === '' ? 'is intact' : `lacks revisions ${missing}. The rest is intact`}: ${timeline.extent}.`,
+  )
+  return gaps.length === 0 ? ExitCode.Ok : ExitCode.NotFound
+}

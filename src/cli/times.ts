@@ -1,0 +1,79 @@
+import { InvalidArgumentError } from 'commander'
+
+const UNITS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000, w: 604_800_000 } as const
+const AMOUNT = /(\d+(?:\.\d+)?) ?(ms|s|m|h|d|w) ?/g
+const AGE = new RegExp(`^(?:${AMOUNT.source})+(?:ago)?$`)
+
+const DAY = /(?<day>\d{4}-\d\d-\d\d|today|yesterday)/
+const CLOCK = /(?<hour>[01]?\d|2[0-3]):(?<minute>[0-5]\d)(?::(?<second>[0-5]\d(?:\.\d+)?))?/
+const ZONE = /(?<zone>z|utc|(?<zoneHours>[+-][01]\d)(?::?(?<zoneMinutes>[0-5]\d))?)/
+const TIME = new RegExp(`^(?:${DAY.source}[ t]?)?(?:${CLOCK.source})? ?${ZONE.source}?$`)
+
+/**
+ * Reads a time as people write it, into milliseconds since 1970: an age (`5m`, `1h30m ago`), a time of day (`10:31`, the last time
+ * that it was), or a day with or without one (`yesterday 10:31`, `2026-12-24T10:31:05Z`). The default zone is this machine's.
+ */
+export function parseTime(text: string, nowMs = Date.now()): number {
+  const plain = text.trim().toLowerCase()
+  if (AGE.test(plain)) {
+    let timeMs = nowMs
+    for (const [, count, unit] of plain.matchAll(AMOUNT))
+      timeMs -= Number(count) * UNITS[unit as keyof typeof UNITS]
+    return Math.max(0, Math.round(timeMs))
+  }
+  const {
+    day,
+    hour,
+    minute = 0,
+    second = 0,
+    zone,
+    zoneHours = '+0',
+    zoneMinutes = 0,
+  } = TIME.exec(plain)?.groups ?? {}
+  if (day === undefined && hour === undefined) {
+    throw new InvalidArgumentError(
+      "Give an age such as 5m or 1h30m, or a time such as 10:31, 'yesterday 10:31', '2026-12-24 10:31:05' or 2026-12-24T10:31Z.",
+    )
+  }
+  const givenOffset = Number(zoneHours) * UNITS.h + Number(`${zoneHours[0]}${zoneMinutes}`) * UNITS.m
+  const offsetAt = zone === undefined ? localOffset : () => givenOffset
+  const clockMs =
+    Number(hour ?? 0) * UNITS.h + Number(minute) * UNITS.m + Math.round(Number(second) * UNITS.s)
+  const wallNow = nowMs + offsetAt(nowMs)
+  const today = wallNow - (wallNow % UNITS.d)
+  const isYesterday = day === undefined ? today + clockMs > wallNow : day === 'yesterday'
+  const midnight = day?.includes('-') ? parseDay(day) : today - (isYesterday ? UNITS.d : 0)
+  return instantOf(midnight + clockMs, offsetAt)
+}
+
+function parseDay(day: string): number {
+  const ms = Date.parse(day)
+  // Date takes February 30 for a day in March.
+  if (!Number.isNaN(ms) && new Date(ms).toISOString().startsWith(day)) return ms
+  throw new InvalidArgumentError(`There is no day ${day}. Give year-month-day.`)
+}
+
+/** Finds the instant at which clocks showed a time. Where summer time begins there is none, and where it ends there are two. */
+function instantOf(wallMs: number, offsetAt: (ms: number) => number): number {
+  const offsets = [...new Set([offsetAt(wallMs - UNITS.d), offsetAt(wallMs + UNITS.d)])]
+  const fitting = offsets.filter((offset) => offsetAt(wallMs - offset) === offset)
+  if (fitting.length === 1) return wallMs - fitting[0]!
+  throw new InvalidArgumentError(
+    `The clocks were changed, and ${fitting.length === 0 ? 'skipped this time' : 'showed this time twice'}. ` +
+      `Add the zone: ${offsets.map(formatOffset).join(' or ')}.`,
+  )
+}
+
+/** Writes a time in this machine's zone, in a form that `parseTime` reads: `2026-12-24 10:31:05.120+01:00`. */
+export function formatTime(ms: number): string {
+  const offset = localOffset(ms)
+  return new Date(ms + offset).toISOString().replace('T', ' ').replace('Z', formatOffset(offset))
+}
+
+function localOffset(ms: number): number {
+  return -new Date(ms).getTimezoneOffset() * UNITS.m
+}
+
+function formatOffset(ms: number): string {
+  return `${ms < 0 ? '-' : '+'}${new Date(Math.abs(ms)).toISOString().slice(11, 16)}`
+}

@@ -1,0 +1,37 @@
+import assert from 'node:assert/strict'
+import { after, before, describe, it } from 'node:test'
+import { formatTime, parseTime } from '../../src/cli/times.ts'
+
+describe('times as people write them, in Berlin', () => {
+  const now = Date.parse('2026-12-24T11:00Z')
+  const zone = process.env['TZ']
+  before(() => (process.env['TZ'] = 'Europe/Berlin'))
+  after(() => (zone === undefined ? delete process.env['TZ'] : (process.env['TZ'] = zone)))
+
+  for (const [text, meant] of Object.entries({
+    '5m': '2026-12-24T10:55Z',
+    '1h 30m ago': '2026-12-24T09:30Z',
+    '10:31': '2026-12-24T09:31Z',
+    '23:50': '2026-12-23T22:50Z',
+    '10:31 UTC': '2026-12-24T10:31Z',
+    'yesterday 9:05': '2026-12-23T08:05Z',
+    '2026-07-01': '2026-06-30T22:00Z',
+    '2026-12-24T10:31:05.12-03:30': '2026-12-24T14:01:05.120Z',
+    '2026-10-25 02:30+02': '2026-10-25T00:30Z',
+  })) {
+    it(`reads ${text}`, () => assert.equal(parseTime(text, now), Date.parse(meant)))
+  }
+
+  it('refuses what is not exactly one instant', () => {
+    for (const text of ['', '5', '25:00', '12/24/2026', 'utc'])
+      assert.throws(() => parseTime(text, now), /Give an age/)
+    assert.throws(() => parseTime('2026-02-30', now), /no day/)
+    assert.throws(() => parseTime('2026-03-29 02:30', now), /skipped/)
+    assert.throws(() => parseTime('2026-10-25 02:30', now), /twice.*\+02:00 or \+01:00/)
+  })
+
+  it('writes times with their zone, and reads them back', () => {
+    assert.equal(formatTime(now + 7), '2026-12-24 12:00:00.007+01:00')
+    assert.equal(parseTime(formatTime(now + 7)), now + 7)
+  })
+})
