@@ -240,3 +240,18 @@ tests:
             exp_annotations:
               summary: The archive of balsa is off
               description: It was stopped, or the cluster was restored. Run `balsa archive start`.
+
+  - name: a standby loses its source
+    interval: 1m
+    input_series:
+      - series: balsa_follow_lag_seconds{job="balsa",instance="n1"}
+        values: 0+60x20
+    alert_rule_test:
+      - { alertname: BalsaStandbyBehind, eval_time: 9m, exp_alerts: [] }
+      - alertname: BalsaStandbyBehind
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: balsa }
+            exp_annotations:
+              summary: The standby balsa stays behind its source
+              description: A promotion would lose changes. `balsa follow` says why.

@@ -94,3 +94,11 @@ groups:
         annotations:
           summary: 'The archive of {{ $labels.job }} is off'
           description: It was stopped, or the cluster was restored. Run `balsa archive start`.
+
+      - alert: BalsaStandbyBehind
+        expr: max by (job) (balsa_follow_lag_seconds) > 60
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The standby {{ $labels.job }} stays behind its source'
+          description: A promotion would lose changes. `balsa follow` says why.

@@ -25,6 +25,7 @@ const CLIENT_COMMANDS: Commands = Object.freeze({
     compact: async () => (await import('./commands/compact.ts')).addCompact,
     archive: async () => (await import('./commands/archive.ts')).addArchive,
     backup: async () => (await import('./commands/backup.ts')).addBackup,
+    follow: async () => (await import('./commands/follow.ts')).addFollow,
   }),
   ...group('Control access:', {
     auth: async () => (await import('./commands/rights.ts')).addAuth,

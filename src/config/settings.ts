@@ -133,6 +133,11 @@ export const SETTINGS = Object.freeze({
     'With `nilext`, clients may ask for fast writes, which take one round trip. Set it on all nodes.',
   ),
   ...TLS_SETTINGS,
+  followTlsCa: optional('file', 'none', 'The CA of the cluster that this one follows, if that has TLS.'),
+  followTlsCert: optional('file', 'none', 'The client certificate that this node shows to that cluster.'),
+  followTlsKey: optional('file', 'none', 'The key of that certificate.'),
+  followUser: optional('name', 'none', 'The user as whom this node reads the cluster that it follows.'),
+  followPasswordFile: optional('file', 'none', 'The file with the password of that user.'),
   heartbeatMs: milliseconds(100, 60_000, 'The time between two heartbeats of the leader, in milliseconds.'),
   electionMs: milliseconds(
     1000,

@@ -7,6 +7,7 @@ import { METHODS, TIMED_EVERY } from '../replica/request-meter.ts'
 import type { OpenConnections } from '../rpc/open-connections.ts'
 import type { ArchiveStatus } from '../wire/archive.ts'
 import type { CertificateStatus } from '../wire/cluster.ts'
+import type { FollowStatus } from '../wire/follow.ts'
 
 /** The interval at which the delay of the event loop is measured, in milliseconds. Each time wakes an idle process. */
 const MEASURE_MS = 100
@@ -124,6 +125,7 @@ export interface Reading {
   readonly version: string
   readonly isReady: boolean
   readonly archive: ArchiveStatus | null
+  readonly follow: FollowStatus | null
   readonly replica: Replica
   /** Made once for all metrics, because it takes a while. */
   readonly view: ReplicaView
@@ -451,6 +453,19 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     type: 'gauge',
     help: 'The newest revision in the archive. Only on the leader',
     read: ofArchive(({ revision }) => revision),
+  },
+  // ---- a standby ----
+  {
+    name: 'balsa_follow_failing',
+    type: 'gauge',
+    help: '1 if a standby cannot follow its source. Only on its leader',
+    read: ({ follow }) => (follow ? Number(follow.error !== '') : undefined),
+  },
+  {
+    name: 'balsa_follow_lag_seconds',
+    type: 'gauge',
+    help: 'The most by which a standby is behind its source. Only on its leader',
+    read: ({ follow }) => (follow ? follow.lagMs * SECONDS_IN_MS : undefined),
   },
   // ---- the process, with the usual names of Node.js programs ----
   {

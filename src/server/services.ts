@@ -24,7 +24,7 @@ import { watchHandler } from '../services/watch-service.ts'
 import { archiveStatus, setArchiveRequest } from '../wire/archive.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import { clusterMethods } from '../wire/proto.ts'
-import { kvMethods, setArchiveMethod } from '../wire/services.ts'
+import { followMethod, kvMethods, setArchiveMethod } from '../wire/services.ts'
 import type { NodeCertificates } from './certificates.ts'
 import { lazyConsole } from './console.ts'
 import type { NodeHealth } from './health.ts'
@@ -32,6 +32,8 @@ import type { PageSources } from './pages.ts'
 import { addReflection } from './reflection.ts'
 import { digestsHandler, type Upkeep } from './upkeep.ts'
 import { logLevelHere } from '../services/log-level-service.ts'
+import type { Standby } from '../follow/standby.ts'
+import { followRequest, followResponse } from '../wire/follow.ts'
 
 export interface ServicesParts extends Pick<ConsoleParts, 'core' | 'controlNode'> {
   readonly config: NodeConfig
@@ -40,6 +42,7 @@ export interface ServicesParts extends Pick<ConsoleParts, 'core' | 'controlNode'
   readonly forwarder: Forwarder
   readonly health: NodeHealth
   readonly archiving: Archiving
+  readonly standby: Standby
   readonly upkeep: Upkeep
   readonly certificates: NodeCertificates
   readonly version: string
@@ -90,6 +93,12 @@ export function addServices(parts: ServicesParts): {
       { path: setArchiveMethod.path, request: setArchiveRequest, response: archiveStatus },
       (request) => parts.archiving.set(request),
     ),
+    follow: operatorMethod(
+      replica,
+      callers,
+      { path: followMethod.path, request: followRequest, response: followResponse },
+      (request) => parts.standby.answer(request),
+    ),
     members: membersAtLeader(replica, callers, identity),
     transfer: transferAtLeader(replica, callers),
   }
@@ -128,6 +137,7 @@ export function addServices(parts: ServicesParts): {
     clientAddress: parts.clientAddress,
     peerAddress: config.peerAdvertise,
     archive: () => parts.archiving.status,
+    follow: () => parts.standby.status,
     alarm: () => upkeep.alarm,
     certificates: () => certificates.status,
   }

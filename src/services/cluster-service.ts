@@ -34,6 +34,7 @@ export interface NodeDescription {
   readonly version: string
   readonly pid: number
   readonly archive: () => StatusResponse['archive']
+  readonly follow: () => StatusResponse['follow']
   /** A difference between the states of the nodes, in words; undefined if none is known. */
   readonly alarm: () => string | undefined
   readonly certificates: () => readonly CertificateStatus[]
@@ -147,6 +148,7 @@ function statusOf(
     disk: disk ?? null,
     cache: view.cache,
     archive: description.archive(),
+    follow: description.follow(),
     fastWrites: view.fastWrites,
     certificates: description.certificates(),
   }

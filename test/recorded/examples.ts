@@ -227,6 +227,7 @@ const status: cluster.StatusResponse = {
   ...{ clusterTimeMs: 12, checkpointIndex: 13, compactedRevision: 14, disk, cache, fastWrites: null },
   featureLevel: 0,
   archive: null,
+  follow: null,
   certificates: [],
   activity: [],
   peers: [

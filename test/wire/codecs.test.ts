@@ -369,6 +369,17 @@ describe('what operators ask', () => {
         }),
         { maxLength: 2 },
       ),
+      follow: fc.option(
+        fc.record({
+          source: text,
+          prefix: text,
+          copying: fc.boolean(),
+          revision: uint,
+          sourceRevision: uint,
+          lagMs: uint,
+          error: text,
+        }),
+      ),
       archive: fc.option(
         fc.record({
           location: text,

@@ -31,6 +31,7 @@ import { EXAMPLES } from '../recorded/examples.ts'
 import { rights } from '../recorded/rights.ts'
 import { mirroringChange, mirroringState, NO_MIRRORING } from '../../src/wire/mirroring.ts'
 import { EMPTY_RECORD, recordedLease, revisionRecord } from '../../src/wire/revision-record.ts'
+import { followRequest, followResponse, followStatus } from '../../src/wire/follow.ts'
 
 type Bytes = Uint8Array
 type ErrorClass = abstract new (...args: never[]) => Error
@@ -141,6 +142,23 @@ export const DECODERS: readonly Decoder[] = [
   onWire('mirroringChange', mirroringChange.decode, [
     mirroringChange.encode({ type: 'replay', records: [record] }),
     mirroringChange.encode({ type: 'follow', ...following }),
+  ]),
+  onWire('followRequest', followRequest.decode, [
+    followRequest.encode({ ...following, promote: true, force: true }),
+  ]),
+  onWire('followResponse', followResponse.decode, [
+    followResponse.encode({ revision: 300, lastRevision: 7 }),
+  ]),
+  onWire('followStatus', followStatus.decode, [
+    followStatus.encode({
+      source: 'n1:7001',
+      prefix: 'a',
+      copying: true,
+      revision: 7,
+      sourceRevision: 9,
+      lagMs: 300,
+      error: 'no',
+    }),
   ]),
   onWire('rightsTable', rightsTable.decode, [rights.encoded]),
   onWire('Rights.decode', (bytes) => Rights.decode(bytes), [rights.encoded]),

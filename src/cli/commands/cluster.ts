@@ -34,6 +34,7 @@ export function addCluster(program: Command, invocation: Invocation): void {
         'first client port; peer ports are 1000 higher; 0: any free ports (default: 7001)',
       ).argParser(wholeNumber(0, HIGHEST_PORT - 1008)),
     )
+    .option('--cluster-name <name>', 'the name of a new cluster; a standby needs one of its own')
     .option('--relay', 'connect the nodes through a relay, so that `balsa chaos` can cut their links')
     .option('--tls', 'make certificates, and encrypt all connections')
     .action(async (options: StartOptions) => {

@@ -8,6 +8,7 @@ import { ENDPOINTS_ADVICE, ExitCode } from '../failure.ts'
 import { type Column, columnsOf, healthCell, isNumeric, troubles } from '../node-table.ts'
 import { colours, type Colours, drawTable, UNPAINTED, wrap } from '../terminal.ts'
 import { printTable, withClient } from '../with-client.ts'
+import { followInWords, followOf } from '../follow-status.ts'
 
 /** A node that does not answer within this time counts as unreachable. */
 const LONGEST_WAIT_MS = 2000
@@ -32,11 +33,13 @@ export function addStatus(program: Command, invocation: Invocation): void {
       const lines = (notes: readonly string[], colour: keyof Colours) =>
         notes.flatMap((note) => wrap(paint.plain(note), width)).map((line) => paint[colour](line))
       const archive = archiveOf(status)
+      const follow = followOf(status)
       const words = [
         ...tables.map((columns) => tableOf(columns, paint)),
         ...lines([...troubles(status), ...expiring(status), ...strays(status)], 'bad'),
         ...lines([...cures(status), ...upgrade(status), ...fastWrites(status)], 'plain'),
         ...(archive ? lines([archiveInWords(archive)], isFailing(archive) ? 'bad' : 'plain') : []),
+        ...(follow ? lines([followInWords(follow)], follow.error ? 'bad' : 'plain') : []),
         ...lines([summaryOf(status)], status.leader ? 'plain' : 'bad'),
       ]
       await printTable(call, status, words.join('\n'))

@@ -40,6 +40,10 @@ export class FollowedCluster {
     return this.#id
   }
 
+  get ids(): ClusterIds {
+    return { clusterId: this.#id, ancestors: this.#ancestors }
+  }
+
   /** Calls `listener` whenever the client moves on to a cluster that continues the old one. */
   onRestored(listener: (why: RestoredError) => void): void {
     this.#restored.push(listener)

@@ -91,6 +91,14 @@ export class WatchedMachine implements StateMachine {
     return this.#machine.rights
   }
 
+  get mirroring() {
+    return this.#machine.mirroring
+  }
+
+  keysFrom(from: Uint8Array, most: number) {
+    return this.#machine.keysFrom(from, most)
+  }
+
   get lineage() {
     return this.#machine.lineage
   }

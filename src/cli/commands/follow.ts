@@ -1,0 +1,58 @@
+import type { Command } from 'commander'
+import { askFollow } from '../../client/follow.ts'
+import { UnavailableError } from '../../errors.ts'
+import { summaryOf } from '../../overview.ts'
+import type { Invocation } from '../context.ts'
+import { escapeField } from '../escape.ts'
+import { ExitCode, UsageError } from '../failure.ts'
+import { followInWords, followOf } from '../follow-status.ts'
+import { type Call, printResult, withClient } from '../with-client.ts'
+
+/** The leader waits for a silent source for less than this, so its reason arrives in time. In milliseconds. */
+const FOLLOW_MS = 20_000
+
+interface FollowOptions {
+  readonly prefix?: string
+  readonly promote?: boolean
+  readonly force?: boolean
+}
+
+/** `balsa follow [SOURCE]`: makes a cluster the standby of another one, shows its lag, or promotes it. */
+export function addFollow(program: Command, invocation: Invocation): void {
+  const command = program
+    .command('follow')
+    .description('make a new cluster a read-only copy of another, or show its lag')
+    .argument('[source]', 'the endpoints of the other cluster, separated by commas')
+    .option('--prefix <prefix>', 'only the keys with this prefix (default: all)')
+    .option('--promote', 'stop following, for good, and take writes')
+    .option('--force', 'promote even if the copy is incomplete')
+  command.action(
+    async (source: string | undefined, { prefix, promote = false, force = false }: FollowOptions) => {
+      if (promote && source !== undefined) throw new UsageError('give a source or --promote, not both')
+      if (force && !promote) throw new UsageError('--force goes with --promote')
+      if (source === '' || (prefix !== undefined && source === undefined))
+        throw new UsageError('give the address of the cluster to follow')
+      await withClient(command, invocation, async (call) => {
+        if (source === undefined && !promote) return show(call)
+        const { options } = call
+        const request = { source: source ?? '', prefix: Buffer.from(prefix ?? ''), promote, force }
+        const timeoutMs = options.isPatient ? options.timeoutMs : FOLLOW_MS
+        const { revision, lastRevision } = await askFollow(request, { ...options, timeoutMs })
+        const words = promote
+          ? `Promoted, with all changes up to revision ${lastRevision}. Writes continue after revision ${revision}.`
+          : `Following ${source}, which is at revision ${revision}. \`balsa follow\` shows the progress.`
+        await printResult(call, promote ? { revision, lastRevision } : { source, revision }, words)
+        return ExitCode.Ok
+      })
+    },
+  )
+}
+
+async function show(call: Call): Promise<number> {
+  const status = await call.client.status()
+  if (!status.leader) throw new UnavailableError(summaryOf(status))
+  const follow = followOf(status)
+  const words = follow ? followInWords(follow) : 'This cluster follows no other.'
+  await printResult(call, { follow: follow ?? null }, escapeField(words, call.invocation.context.stdout))
+  return follow?.error === '' && !follow.copying ? ExitCode.Ok : ExitCode.Unavailable
+}

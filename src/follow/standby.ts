@@ -1,0 +1,197 @@
+import type { Logger } from 'pino'
+import type { Clock, Timer } from '../clock.ts'
+import type { NodeConfig } from '../config/config.ts'
+import { BalsaError } from '../errors.ts'
+import type { Replica } from '../replica/replica.ts'
+import { revisionOfNow } from '../storage/state/inherited-state.ts'
+import { type ErrorDetail, invalid, refusal } from '../wire/error-detail.ts'
+import type { FollowRequest, FollowResponse, FollowStatus } from '../wire/follow.ts'
+import type { Following } from '../wire/mirroring.ts'
+import { Puller, recognise } from './puller.ts'
+import type { Head, Source } from './source.ts'
+
+/** The interval at which a node checks whether it is its turn to pull, in milliseconds. */
+const CHECK_MS = 250
+/** The pause after a failure, in milliseconds. */
+const RETRY_MS = 1000
+/** The most answers of the source that are kept to tell the lag. */
+const MOST_HEADS = 4096
+
+interface StandbyParts {
+  readonly config: NodeConfig
+  readonly replica: Replica
+  readonly clusterId: Uint8Array
+  readonly clock: Clock
+  readonly logger: Logger
+}
+
+/** The time in which this node pulls from one source, within one term. */
+interface Turn {
+  readonly name: string
+  source?: Source
+  error: string
+  sourceRevision: number
+  /** Revisions of the source that have not arrived yet, and when it was there. */
+  heads: { readonly revision: number; readonly at: number }[]
+  /** Everything that the source had at this time has arrived. */
+  currentAt: number
+}
+
+/** Keeps a cluster following another one while this node leads it, and answers `balsa follow`. */
+export class Standby {
+  readonly #parts: StandbyParts
+  #timer: Timer | undefined
+  #turn: Turn | undefined
+
+  constructor(parts: StandbyParts) {
+    this.#parts = parts
+  }
+
+  start(): void {
+    this.#check()
+    this.#timer = this.#parts.clock.after(CHECK_MS, () => this.start())
+  }
+
+  stop(): void {
+    this.#timer?.cancel()
+    this.#endTurn()
+  }
+
+  /** Null unless this node leads a standby. */
+  get status(): FollowStatus | null {
+    const { replica, clock } = this.#parts
+    const {
+      revision,
+      mirroring: { following },
+    } = replica.machine
+    if (following === undefined || replica.status.role !== 'leader') return null
+    const now = clock.now()
+    const { sourceRevision = 0, error = '', currentAt = now } = this.#turn ?? {}
+    return {
+      source: following.source,
+      prefix: Buffer.from(following.prefix).toString(),
+      copying: following.copyingAfter !== undefined,
+      revision,
+      sourceRevision: sourceRevision && Math.max(sourceRevision, revision),
+      lagMs: Math.round(now - currentAt),
+      error,
+    }
+  }
+
+  /** `Cluster.Follow`, at the leader. */
+  async answer(request: FollowRequest): Promise<FollowResponse | ErrorDetail> {
+    if (request.promote === (request.source !== '')) return invalid('give either a source or promote')
+    return request.promote ? this.#promote(request) : this.#follow(request)
+  }
+
+  async #follow({ source, prefix }: FollowRequest): Promise<FollowResponse | ErrorDetail> {
+    const { replica, clusterId, logger } = this.#parts
+    // It would stand in the log, and in every status.
+    if (source.includes('@')) return invalid(`an address has no user or password: ${CREDENTIALS}`)
+    const opened = await this.#open(source, replica.machine.mirroring.following?.prefix ?? prefix)
+    let head: Head
+    try {
+      head = await recognise(opened, replica.machine)
+    } catch (error) {
+      const message = `cannot follow ${source}: ${inWords(error)}`
+      return error instanceof BalsaError && error.retryable
+        ? refusal('UNAVAILABLE', message)
+        : invalid(message)
+    } finally {
+      await opened.close()
+    }
+    // Clients could not tell the two apart, and would take their sessions from one to the other.
+    if (Buffer.compare(head.clusterId, clusterId) === 0)
+      return invalid(
+        `${source} is this cluster, or has the same name and members: start the standby with another --cluster-name`,
+      )
+    const result = await replica.store.mirror({ type: 'follow', source, sourceId: head.clusterId, prefix })
+    if ('code' in result) return result
+    logger.info({ source }, 'this cluster follows another one, and is read-only')
+    return { revision: head.revision, lastRevision: 0 }
+  }
+
+  async #promote({ force }: FollowRequest): Promise<FollowResponse | ErrorDetail> {
+    const { replica, logger } = this.#parts
+    const result = await replica.store.mirror({ type: 'promote', firstRevision: revisionOfNow() ?? 0, force })
+    if ('code' in result) return result
+    this.#endTurn()
+    const response = {
+      revision: result.revision,
+      lastRevision: replica.machine.lineage.ancestors.at(-1)!.lastRevision,
+    }
+    logger.info(response, 'this cluster was promoted, and takes writes')
+    return response
+  }
+
+  #check(): void {
+    const { replica, clock } = this.#parts
+    const { role, term } = replica.status
+    const {
+      applied,
+      revision,
+      mirroring: { following },
+    } = replica.machine
+    // A leader knows how far its predecessors came once it has applied an entry of its own term.
+    if (following === undefined || role !== 'leader' || applied.term !== term) return this.#endTurn()
+    const name = `${term} ${following.source}`
+    if (this.#turn?.name !== name) {
+      this.#endTurn()
+      this.#turn = { name, error: '', sourceRevision: 0, heads: [], currentAt: clock.now() }
+      void this.#keepPulling(this.#turn)
+    }
+    const turn = this.#turn
+    if (following.copyingAfter !== undefined) return
+    while (turn.heads.length > 0 && turn.heads[0]!.revision <= revision)
+      turn.currentAt = turn.heads.shift()!.at
+  }
+
+  #endTurn(): void {
+    void this.#turn?.source?.close()
+    this.#turn = undefined
+  }
+
+  async #keepPulling(turn: Turn): Promise<void> {
+    const { replica, clock, logger } = this.#parts
+    while (this.#turn === turn) {
+      const { following } = replica.machine.mirroring
+      try {
+        if (following !== undefined) await this.#pull(turn, following)
+      } catch (error) {
+        if (this.#turn !== turn) return
+        const why = inWords(error)
+        if (why !== turn.error) logger.warn({ why }, 'cannot follow the source; trying again')
+        turn.error = why
+      }
+      await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve))
+    }
+  }
+
+  async #pull(turn: Turn, following: Following): Promise<void> {
+    const source = (turn.source = await this.#open(following.source, following.prefix))
+    const heard = (revision: number, at: number): void => {
+      turn.error = ''
+      turn.sourceRevision = revision
+      if (turn.heads.push({ revision, at }) > MOST_HEADS)
+        turn.heads = turn.heads.filter((_, i) => i % 2 === 0)
+    }
+    try {
+      if (this.#turn === turn) await new Puller({ ...this.#parts, source, heard }).run(following)
+    } finally {
+      await source.close()
+    }
+  }
+
+  async #open(endpoints: string, prefix: Uint8Array): Promise<Source> {
+    // Most nodes never need the client library.
+    const { BalsaSource } = await import('./balsa-source.ts')
+    return new BalsaSource(endpoints, prefix, this.#parts.config, this.#parts.clock)
+  }
+}
+
+const CREDENTIALS = "the standby's nodes log in with --follow-user and --follow-password-file"
+
+function inWords(error: unknown): string {
+  if (!(error instanceof BalsaError)) return String(error)
+  return error.code === 'UNAUTHENTICATED' ? `${error.message}; ${CREDENTIALS}` : error.message
+}
