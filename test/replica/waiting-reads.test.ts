@@ -6,11 +6,13 @@ import type { ReadCall } from '../../src/replica/calls.ts'
 import { stateReplaced, tooBusy } from '../../src/replica/refusals.ts'
 import { WaitingReads } from '../../src/replica/reads.ts'
 import { ManualClock } from '../support/manual-clock.ts'
+import { NO_MIRRORING } from '../../src/wire/mirroring.ts'
 
 const STOPPING = { ...tooBusy(), code: 'UNAVAILABLE' } as const
 
 /** A state in which no key is, and whose past takes for ever to look through. */
 class Machine {
+  readonly mirroring = NO_MIRRORING
   readonly rights = Rights.NONE
   readonly revision = 7
 

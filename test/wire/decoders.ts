@@ -32,6 +32,8 @@ import { rights } from '../recorded/rights.ts'
 import { mirroringChange, mirroringState, NO_MIRRORING } from '../../src/wire/mirroring.ts'
 import { EMPTY_RECORD, recordedLease, revisionRecord } from '../../src/wire/revision-record.ts'
 import { followRequest, followResponse, followStatus } from '../../src/wire/follow.ts'
+import { statusRequest } from '../../src/wire/cluster.ts'
+import { logLevelRequest, logLevelResponse } from '../../src/wire/log-level.ts'
 
 type Bytes = Uint8Array
 type ErrorClass = abstract new (...args: never[]) => Error
@@ -159,6 +161,11 @@ export const DECODERS: readonly Decoder[] = [
       lagMs: 300,
       error: 'no',
     }),
+  ]),
+  onWire('statusRequest', statusRequest.decode, [statusRequest.encode({ activityMs: 1000 })]),
+  onWire('logLevelRequest', logLevelRequest.decode, [logLevelRequest.encode({ level: 'debug', node: 'n1' })]),
+  onWire('logLevelResponse', logLevelResponse.decode, [
+    logLevelResponse.encode({ level: 'debug', previous: 'info' }),
   ]),
   onWire('rightsTable', rightsTable.decode, [rights.encoded]),
   onWire('Rights.decode', (bytes) => Rights.decode(bytes), [rights.encoded]),
