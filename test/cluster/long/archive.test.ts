@@ -1,0 +1,56 @@
+import assert from 'node:assert/strict'
+import { it } from 'node:test'
+import { Archive } from '../../../src/archive/archive.ts'
+import { openStore } from '../../../src/archive/stores/open.ts'
+import { archiveOf } from '../../../src/cli/archive-status.ts'
+import { setArchive } from '../../../src/client/archive.ts'
+import { TestCluster } from '../../support/cluster.ts'
+import { temporaryFolder } from '../../support/temporary-folder.ts'
+
+it('the archive has each write once, although a leader wakes up deposed and all nodes crash', async () => {
+  await using cluster = await TestCluster.start()
+  const client = cluster.client({ timeoutMs: 60_000 })
+  const request = { location: temporaryFolder(), lagMs: 100, keepMs: 0 }
+  const options = { endpoints: cluster.nodes.map(({ clientAddress }) => clientAddress), timeoutMs: 30_000 }
+  const { location, folder } = await cluster.until('the start', () =>
+    setArchive(request, options).catch(() => undefined),
+  )
+  const archived = (revision: number) =>
+    cluster.until(`revision ${revision} in the archive`, async () => {
+      const status = archiveOf(await client.status({ timeoutMs: 500 }))
+      return status !== undefined && status.baseAtMs > 0 && status.revision >= revision
+    })
+  const { revision: from } = await client.put('first', '')
+  await archived(from)
+
+  const written: string[] = []
+  let last = from
+  async function write(): Promise<void> {
+    for (let i = 0; i < 30; i++) {
+      const key = `k${written.length}`
+      last = (await client.put(key, 'v')).revision
+      written.push(`${last} ${key}`)
+    }
+  }
+  await write()
+  const [sleeper, term] = [await cluster.leader(), await cluster.term()]
+  await write()
+  sleeper.signal('SIGSTOP')
+  await cluster.leader(term)
+  await write()
+  await archived(last)
+  sleeper.signal('SIGCONT')
+  await write()
+  await Promise.all(cluster.nodes.map((node) => node.kill()))
+  for (const node of cluster.nodes) node.start()
+  await write()
+  await archived(last)
+
+  const found: string[] = []
+  for await (const { revision, changes } of new Archive(await openStore(location), folder).records(
+    from,
+    last,
+  ))
+    for (const { key } of changes) found.push(`${revision} ${Buffer.from(key).toString()}`)
+  assert.deepEqual(found, written)
+})
