@@ -18,6 +18,9 @@ import { Routine } from './routine.ts'
 const SEGMENT_BYTES = 8 * 1024 * 1024
 const CHANGE_BYTES = 256
 
+/** History is read for about this long in one turn of the event loop, in milliseconds. */
+const TURN_MS = 4
+
 /** The longest pause between two looks at the catalog, in milliseconds. */
 const UPKEEP_MS = 60_000
 /** Whoever stops waits this long for the last changes, in milliseconds. */
@@ -56,6 +59,7 @@ export class Archiver {
   #skippedTo = 0
   /** Counts the losses of notes that no base has made good yet. */
   #losses = 0
+  #turnEndsAt = 0
   #baseAtMs = 0
   #warning = ''
   #complainedAt: number | undefined
@@ -66,8 +70,8 @@ export class Archiver {
     this.#parts = parts
     const { lagMs } = settings
     const ended = (): void => this.#logHealth()
-    // A change that just misses a segment waits for that upload, the pause, and its own upload.
-    this.#changes = new Routine(parts.clock, 0.4 * lagMs, () => this.#writeChanges(), ended)
+    // Half of the lag is left for the upload.
+    this.#changes = new Routine(parts.clock, lagMs / 2, () => this.#writeChanges(), ended)
     this.#upkeep = new Routine(parts.clock, Math.min(UPKEEP_MS, 12 * lagMs), () => this.#keepUp(), ended)
     void this.#changes.run()
   }
@@ -188,13 +192,14 @@ export class Archiver {
     }
   }
 
-  /** Lets requests go first. */
+  /** Takes turns with requests. */
   async #read(feed: Feed, upTo: number): Promise<RevisionRecord[] | undefined> {
     const { clock, replica } = this.#parts
-    do {
+    while (clock.now() >= this.#turnEndsAt || replica.machine.isBusy) {
       await new Promise<void>((resolve) => clock.soon(resolve))
       this.#stopped.signal.throwIfAborted()
-    } while (replica.machine.isBusy)
+      this.#turnEndsAt = clock.now() + TURN_MS
+    }
     return feed.read(replica.machine, upTo)
   }
 

@@ -3,7 +3,7 @@ import type { StateMachine } from '../../kv/types.ts'
 import { EMPTY_RECORD, type RecordedChange, type RevisionRecord } from '../../wire/revision-record.ts'
 import type { Journal } from './journal.ts'
 
-/** The most history that is read in one turn of the event loop, in bytes. */
+/** The most history that is read at a time, in bytes. */
 const PIECE_BYTES = 256 * 1024
 
 /** A place in the stream of records. */

@@ -1,11 +1,11 @@
 import type { Clock, Timer } from '../../clock.ts'
 
-/** Work that is repeated after a pause, whether or not it fails, and never runs twice at once. */
+/** Work that is repeated at an interval, whether or not it fails, and never runs twice at once. */
 export class Routine {
   /** The reason why the last run failed; empty if it did not. */
   error = ''
   readonly #clock: Clock
-  readonly #pauseMs: number
+  readonly #intervalMs: number
   readonly #work: () => Promise<void>
   readonly #ended: () => void
   #last = Promise.resolve()
@@ -14,14 +14,14 @@ export class Routine {
   #timer: Timer | undefined
 
   /** @param ended is called after each run */
-  constructor(clock: Clock, pauseMs: number, work: () => Promise<void>, ended: () => void) {
+  constructor(clock: Clock, intervalMs: number, work: () => Promise<void>, ended: () => void) {
     this.#clock = clock
-    this.#pauseMs = pauseMs
+    this.#intervalMs = intervalMs
     this.#work = work
     this.#ended = ended
   }
 
-  /** Skips the pause. Resolves after a run that began after this call, and never rejects. */
+  /** Runs it now. Resolves after a run that began after this call, and never rejects. */
   run(): Promise<void> {
     if (!this.#isQueued) this.#last = this.#last.then(() => this.#run())
     this.#isQueued = true
@@ -37,12 +37,16 @@ export class Routine {
     if (this.#isStopped) return
     this.#isQueued = false
     this.#timer?.cancel()
+    const nextAt = this.#clock.now() + this.#intervalMs
     this.error = await this.#work().then(
       () => '',
       (error: Error) => error.message || String(error),
     )
     if (this.#isStopped) return
     this.#ended()
-    this.#timer = this.#clock.after(this.#pauseMs, () => void this.run())
+    this.#timer = this.#clock.after(
+      this.error ? this.#intervalMs : Math.max(0, nextAt - this.#clock.now()),
+      () => void this.run(),
+    )
   }
 }
