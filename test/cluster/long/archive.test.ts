@@ -33,10 +33,9 @@ it('the archive has each write once, although a leader wakes up deposed and all 
     }
   }
   await write()
-  const [sleeper, term] = [await cluster.leader(), await cluster.term()]
+  const sleeper = await cluster.leader()
   await write()
   sleeper.signal('SIGSTOP')
-  await cluster.leader(term)
   await write()
   await archived(last)
   sleeper.signal('SIGCONT')
