@@ -17,7 +17,7 @@ import { type CliContext, type Invocation, print, write } from '../context.ts'
 import { escapeField } from '../escape.ts'
 import { ExitCode, UsageError } from '../failure.ts'
 import { globalOptions } from '../global-options.ts'
-import { showProgress, tellWait } from '../progress.ts'
+import { showProgress } from '../progress.ts'
 import { interruptible } from '../signals.ts'
 import { formatTime } from '../times.ts'
 import { display, jsonEntry, jsonKey } from '../values.ts'
@@ -41,6 +41,9 @@ const FROM_ADVICE = 'To read an archive without its cluster, give --from PLACE'
 /** The longest wait for the newest changes to reach the archive, and the time between two looks, in milliseconds. */
 const CATCH_UP_MS = 10_000
 const LOOK_MS = 200
+
+/** Stands apart because the compiler does not rewrite the extension of an import in a block with `using`. */
+const loadRebuilding = () => import('../../archive/reader/rebuilding.ts')
 
 /** `balsa archive log`, `get` and `verify`. They read the archive themselves, and ask a cluster only where it is. */
 export function addArchiveReading(group: Command, invocation: Invocation): void {
@@ -106,9 +109,6 @@ async function withArchive(
 /** Asks the cluster for its folder. Waits for the changes made so far, because the mistake may be only a second old. */
 async function askForPlace({ client, options, invocation }: Call): Promise<string> {
   const { stderr } = invocation.context
-  using _wait = options.json
-    ? undefined
-    : tellWait(stderr, () => 'Waiting for the newest changes to reach the archive')
   const deadline = performance.now() + CATCH_UP_MS
   for (let wanted: number | undefined; ; await sleep(LOOK_MS)) {
     const nodes = (await client.status()).nodes.filter(({ reachable }) => reachable)
@@ -118,8 +118,11 @@ async function askForPlace({ client, options, invocation }: Call): Promise<strin
     const { archive } = node
     if (!archive?.location) throw new UsageError(`the cluster keeps no archive. ${FROM_ADVICE}`)
     const place = `${archive.location.replace(/\/+$/, '')}/${archive.folder}`
+    const isFirstLook = wanted === undefined
     wanted ??= node.revision ?? 0
     if (archive.revision >= wanted) return place
+    if (isFirstLook && !options.json)
+      await write(stderr, `Waiting for the archive to reach revision ${wanted} …\n`)
     if (leader !== undefined && !archive.error && performance.now() < deadline) continue
     await write(
       stderr,
@@ -175,7 +178,7 @@ async function get(
   prefix: Buffer,
   flags: MomentFlags,
 ): Promise<number> {
-  const { entriesOf, materialOf, withState } = await import('../../archive/reader/rebuilding.ts')
+  const { entriesOf, materialOf, withState } = await loadRebuilding()
   const moment = await chooseMoment(timeline, flags)
   using progress = showProgress(context.stderr, 'Reading', 0)
   const material = materialOf(timeline.archive, moment, reporting(progress, signal))
@@ -200,7 +203,7 @@ async function get(
 }
 
 async function verify({ timeline, context, json, signal }: Reading, flags: MomentFlags): Promise<number> {
-  const { materialOf, verifyAll, withState } = await import('../../archive/reader/rebuilding.ts')
+  const { materialOf, verifyAll, withState } = await loadRebuilding()
   const { archive, catalog, end, gaps } = timeline
   const { location } = archive
   const moment =
