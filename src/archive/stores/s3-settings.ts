@@ -72,8 +72,10 @@ function endpointOf(text: string): URL {
 
 function sectionOf(text: string, name: string): Profile {
   type Sections = Record<string, unknown> | undefined
-  // The parser nests sections at each dot in their names.
-  const section = name.split('.').reduce<Sections>((outer, part) => outer?.[part] as Sections, parse(text))
+  // The parser would take a # or ; within a key for the start of a comment.
+  const sections = parse(text.replace(/(?<=\S)[#;\\]/g, '\\$&'))
+  // It also nests sections at each dot in their names.
+  const section = name.split('.').reduce<Sections>((outer, part) => outer?.[part] as Sections, sections)
   return Object.fromEntries(
     Object.entries(section ?? {}).filter((entry): entry is [string, string] => typeof entry[1] === 'string'),
   )

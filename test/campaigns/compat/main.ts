@@ -4,6 +4,7 @@ import { etcdctl } from './etcdctl.ts'
 import { etcdTests } from './etcd-tests.ts'
 import { gateway } from './gateway.ts'
 import { kubernetes } from './kubernetes.ts'
+import { minio } from './minio.ts'
 import { patroni } from './patroni.ts'
 import { prometheus } from './prometheus.ts'
 import { proxies } from './proxies.ts'
@@ -14,13 +15,14 @@ const SUITES: readonly Suite[] = [
   ...[gateway, etcd3, etcd3gw, tooz, patroni],
   ...proxies,
   prometheus,
+  minio,
   ...[etcdctl, etcdTests, kubernetes],
 ]
 
 const names = SUITES.map(({ name }) => name).join(', ')
 const program = new Command('npm run compat --')
   .description(
-    'Programs that were written for etcd, tests of others, proxies and Prometheus, against fresh nodes.',
+    'Programs that were written for etcd, tests of others, proxies, Prometheus and MinIO, against fresh nodes.',
   )
   .argument('[suites...]', `some of ${names}; default: those that take less than two minutes`)
   .option('--all', 'all of them')
