@@ -12,6 +12,8 @@ import type { Head, Source } from './source.ts'
 
 /** The interval at which a node checks whether it is its turn to pull, in milliseconds. */
 const CHECK_MS = 250
+/** The same in a cluster that follows no other. */
+const IDLE_CHECK_MS = 2000
 /** The pause after a failure, in milliseconds. */
 const RETRY_MS = 1000
 /** The most answers of the source that are kept to tell the lag. */
@@ -49,7 +51,8 @@ export class Standby {
 
   start(): void {
     this.#check()
-    this.#timer = this.#parts.clock.after(CHECK_MS, () => this.start())
+    const isIdle = this.#parts.replica.machine.mirroring.following === undefined
+    this.#timer = this.#parts.clock.after(isIdle ? IDLE_CHECK_MS : CHECK_MS, () => this.start())
   }
 
   stop(): void {
@@ -108,6 +111,7 @@ export class Standby {
     const result = await replica.store.mirror({ type: 'follow', source, sourceId: head.clusterId, prefix })
     if ('code' in result) return result
     logger.info({ source }, 'this cluster follows another one, and is read-only')
+    this.#check()
     return { revision: head.revision, lastRevision: 0 }
   }
 
