@@ -1,0 +1,132 @@
+import { bool, bytes, list, message, type MessageType, optional, string, uint } from '../../wire/codec.ts'
+import { leaseId } from '../../wire/leases.ts'
+import { anyNumber } from '../../wire/revision-record.ts'
+
+// A snapshot of etcd is a bbolt database followed by its SHA-256. bbolt's numbers are little-endian, etcd's are big-endian.
+
+/** The number by which a bbolt file is recognized. */
+export const BOLT_MAGIC = 0xed0cdaed
+/** The only version of its format in use. */
+export const BOLT_VERSION = 2
+/** The size of the SHA-256. */
+export const HASH_BYTES = 32
+
+/** A page begins with its id (8 bytes), kind (2), number of elements (2) and number of overflow pages (4). */
+export const PAGE_HEADER = 16
+/** The kinds of pages, without the free list. */
+export const PageKind = { Branch: 1, Leaf: 2, Meta: 4 } as const
+
+/**
+ * The size of an element. In a leaf: flags, position, key size, value size (4 bytes each). In a branch: position, key size (4 each),
+ * page (8). Positions count from the element.
+ */
+export const ELEMENT_BYTES = 16
+
+/** The flag of a leaf element whose value is a bucket. */
+export const BUCKET_FLAG = 1
+/** A bucket begins with its root page and a sequence (8 bytes each). If the root is 0, its only page follows inline. */
+export const BUCKET_HEADER = 16
+
+/** The offsets of the fields in pages 0 and 1. */
+export const MetaField = {
+  Magic: 16,
+  Version: 20,
+  PageSize: 24,
+  Root: 32,
+  FreeList: 48,
+  Pages: 56,
+  Transaction: 64,
+  Checksum: 72,
+} as const
+
+/** The FNV-1a hash of a meta page's fields. */
+export function metaChecksum(page: Uint8Array): bigint {
+  let hash = 0xcbf29ce484222325n
+  for (const byte of page.subarray(MetaField.Magic, MetaField.Checksum))
+    hash = BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100000001b3n)
+  return hash
+}
+
+/** A key of the bucket `key`: the revision (8 bytes), `_`, the number of the change in it (8). A deletion has a `t` after that. */
+export const REVISION_BYTES = 17
+/** The `_`. */
+export const REVISION_SEPARATOR = 0x5f
+/** The `t`. */
+export const TOMBSTONE = 0x74
+
+/** A value of the bucket `key`. A deletion has only the key. */
+export interface StoredKey {
+  readonly key: Uint8Array
+  readonly createRevision: number
+  readonly modRevision: number
+  readonly version: number
+  readonly value: Uint8Array
+  readonly lease: bigint
+}
+
+/** The codec for a change. */
+export const storedKey: MessageType<StoredKey> = message<StoredKey>({
+  key: [1, bytes],
+  createRevision: [2, uint],
+  modRevision: [3, uint],
+  version: [4, uint],
+  value: [5, bytes],
+  lease: [6, leaseId],
+})
+
+/** A value of the bucket `lease`. */
+export interface StoredLease {
+  readonly id: bigint
+  readonly ttlSeconds: number
+}
+
+/** The codec for a lease. */
+export const storedLease: MessageType<StoredLease> = message<StoredLease>({
+  id: [1, leaseId],
+  ttlSeconds: [2, uint],
+})
+
+/** A value of the bucket `authUsers`. */
+export interface StoredUser {
+  readonly name: string
+  /** A bcrypt hash. */
+  readonly password: Uint8Array
+  readonly roles: readonly string[]
+  readonly options: { readonly noPassword: boolean } | undefined
+}
+
+/** The codec for a user. */
+export const storedUser: MessageType<StoredUser> = message<StoredUser>({
+  name: [1, string],
+  password: [2, bytes],
+  roles: [3, list(string, 'roles', anyNumber)],
+  options: [4, optional(message<{ readonly noPassword: boolean }>({ noPassword: [1, bool] }))],
+})
+
+/** The kinds of permissions. */
+export const Access = { Read: 0, Write: 1, ReadWrite: 2 } as const
+
+export interface StoredPermission {
+  readonly access: number
+  readonly key: Uint8Array
+  /** Empty for one key, a zero byte for all keys from `key` on. */
+  readonly rangeEnd: Uint8Array
+}
+
+/** A value of the bucket `authRoles`. */
+export interface StoredRole {
+  readonly name: string
+  readonly permissions: readonly StoredPermission[]
+}
+
+const storedPermission = message<StoredPermission>({
+  access: [1, uint],
+  key: [2, bytes],
+  rangeEnd: [3, bytes],
+})
+
+/** The codec for a role. */
+export const storedRole: MessageType<StoredRole> = message<StoredRole>({
+  name: [1, string],
+  permissions: [2, list(storedPermission, 'permissions', anyNumber)],
+})
