@@ -1,5 +1,13 @@
+import type { TlsOptions } from '../client/credentials.ts'
 import type { RecordedLease, RevisionRecord } from '../wire/revision-record.ts'
 import type { ClusterIds, KeyEntry } from '../wire/types.ts'
+
+/** The addresses of a source, and this node's credentials for it. */
+export interface Access {
+  readonly endpoints: readonly string[]
+  readonly tls: TlsOptions | undefined
+  readonly login: { readonly user: string; readonly password: string } | undefined
+}
 
 /** A cluster and its newest revision. */
 export interface Head extends ClusterIds {

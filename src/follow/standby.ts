@@ -7,6 +7,7 @@ import { revisionOfNow } from '../storage/state/inherited-state.ts'
 import { type ErrorDetail, invalid, refusal } from '../wire/error-detail.ts'
 import type { FollowRequest, FollowResponse, FollowStatus } from '../wire/follow.ts'
 import type { Following } from '../wire/mirroring.ts'
+import { openSource } from './open-source.ts'
 import { Puller, recognise } from './puller.ts'
 import type { Head, Source } from './source.ts'
 
@@ -88,12 +89,13 @@ export class Standby {
   }
 
   async #follow({ source, prefix }: FollowRequest): Promise<FollowResponse | ErrorDetail> {
-    const { replica, clusterId, logger } = this.#parts
+    const { replica, clusterId, config, clock, logger } = this.#parts
     // It would stand in the log, and in every status.
     if (source.includes('@')) return invalid(`an address has no user or password: ${CREDENTIALS}`)
-    const opened = await this.#open(source, replica.machine.mirroring.following?.prefix ?? prefix)
+    let opened: Source | undefined
     let head: Head
     try {
+      opened = await openSource(source, replica.machine.mirroring.following?.prefix ?? prefix, config, clock)
       head = await recognise(opened, replica.machine)
     } catch (error) {
       const message = `cannot follow ${source}: ${inWords(error)}`
@@ -101,7 +103,7 @@ export class Standby {
         ? refusal('UNAVAILABLE', message)
         : invalid(message)
     } finally {
-      await opened.close()
+      await opened?.close()
     }
     // Clients could not tell the two apart, and would take their sessions from one to the other.
     if (Buffer.compare(head.clusterId, clusterId) === 0)
@@ -172,7 +174,8 @@ export class Standby {
   }
 
   async #pull(turn: Turn, following: Following): Promise<void> {
-    const source = (turn.source = await this.#open(following.source, following.prefix))
+    const { config, clock } = this.#parts
+    const source = (turn.source = await openSource(following.source, following.prefix, config, clock))
     const heard = (revision: number, at: number): void => {
       turn.error = ''
       turn.sourceRevision = revision
@@ -184,12 +187,6 @@ export class Standby {
     } finally {
       await source.close()
     }
-  }
-
-  async #open(endpoints: string, prefix: Uint8Array): Promise<Source> {
-    // Most nodes never need the client library.
-    const { BalsaSource } = await import('./balsa-source.ts')
-    return new BalsaSource(endpoints, prefix, this.#parts.config, this.#parts.clock)
   }
 }
 

@@ -22,7 +22,7 @@ export function addFollow(program: Command, invocation: Invocation): void {
   const command = program
     .command('follow')
     .description('make a new cluster a read-only copy of another, or show its lag')
-    .argument('[source]', 'the endpoints of the other cluster, separated by commas')
+    .argument('[source]', 'its endpoints, separated by commas; for etcd: etcd://HOST:PORT')
     .option('--prefix <prefix>', 'only the keys with this prefix (default: all)')
     .option('--promote', 'stop following, for good, and take writes')
     .option('--force', 'promote even if the copy is incomplete')

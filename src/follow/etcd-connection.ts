@@ -1,0 +1,161 @@
+import { Client, type ClientDuplexStream, credentials, Metadata, type ServiceError } from '@grpc/grpc-js'
+import { dialTls } from '../client/credentials.ts'
+import { timeOfDay } from '../clock.ts'
+import {
+  CompactedError,
+  PermissionDeniedError,
+  ResourceExhaustedError,
+  UnauthenticatedError,
+  UnavailableError,
+} from '../errors.ts'
+import { errors } from '../etcd/errors.ts'
+import { loadEtcdProtos, type Method, methodsOf } from '../etcd/messages.ts'
+import { status } from '../rpc/status.ts'
+import type { Access } from './source.ts'
+
+/** The time that a call may take unless it asks for more, in milliseconds. */
+const CALL_MS = 8000
+
+const OPTIONS = Object.freeze({
+  'grpc.max_receive_message_length': 64 * 1024 * 1024,
+  // A new attempt must not inherit the dead socket or the back-off of the last one.
+  'grpc.use_local_subchannel_pool': 1,
+  'grpc.enable_http_proxy': 0,
+  'grpc.service_config_disable_resolution': 1,
+})
+
+/** A connection to one member of etcd, which logs in by itself. Calls fail with Balsa's errors. */
+export class EtcdConnection {
+  readonly #address: string
+  readonly #client: Client
+  readonly #login: Access['login']
+  readonly #calls = new Set<{ cancel(): void }>()
+  #token: Promise<string | undefined> | undefined
+
+  /** Throws InvalidArgumentError if the certificates are unusable. */
+  constructor(address: string, { tls, login }: Access) {
+    const security = tls
+      ? credentials.createFromSecureContext(dialTls(tls).context)
+      : credentials.createInsecure()
+    this.#address = address
+    this.#client = new Client(`dns:${address}`, security, OPTIONS)
+    this.#login = login
+  }
+
+  /** Calls a unary method, such as `KV.Range`. */
+  async ask<Response>(method: string, request: object, timeoutMs = CALL_MS): Promise<Response> {
+    const login = this.#loggedIn()
+    const token = await login
+    try {
+      return await this.#call(method, request, token, timeoutMs)
+    } catch (error) {
+      if (token === undefined || !(error instanceof UnauthenticatedError)) throw error
+      // The token has expired. Calls that find that out together share the next one.
+      if (this.#token === login) this.#token = undefined
+      return this.#call(method, request, await this.#loggedIn(), timeoutMs)
+    }
+  }
+
+  /** Opens a stream of `Watch.Watch`. The caller cancels it. */
+  async watch<Response>(): Promise<{
+    send(request: object): void
+    cancel(): void
+    responses: AsyncIterable<Response>
+  }> {
+    const { path, requestSerialize, responseDeserialize } = methodOf('Watch.Watch')
+    const metadata = metadataOf(await this.#loggedIn())
+    const stream = this.#client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, metadata)
+    this.#calls.add(stream)
+    // Cancelling is an error, too, and may come when nobody reads any more.
+    stream.on('error', () => this.#calls.delete(stream))
+    return {
+      send: (request) => void stream.write(request),
+      cancel: () => stream.cancel(),
+      responses: this.#read(stream),
+    }
+  }
+
+  /** Fails all calls that are under way. */
+  close(): void {
+    for (const call of this.#calls) call.cancel()
+    this.#client.close()
+  }
+
+  async *#read<Response>(stream: ClientDuplexStream<unknown, unknown>): AsyncIterable<Response> {
+    try {
+      yield* stream as AsyncIterable<Response>
+    } catch (error) {
+      throw this.#errorOf(error as ServiceError)
+    }
+  }
+
+  #loggedIn(): Promise<string | undefined> {
+    return (this.#token ??= this.#logIn())
+  }
+
+  async #logIn(): Promise<string | undefined> {
+    if (this.#login === undefined) return undefined
+    const request = { name: this.#login.user, password: this.#login.password }
+    try {
+      return (await this.#call<{ token: string }>('Auth.Authenticate', request, undefined, CALL_MS)).token
+    } catch (error) {
+      const { cause } = error as { cause?: ServiceError }
+      if (cause?.details === errors.authNotEnabled.message) return undefined
+      throw error
+    }
+  }
+
+  #call<Response>(
+    method: string,
+    request: object,
+    token: string | undefined,
+    timeoutMs: number,
+  ): Promise<Response> {
+    const { path, requestSerialize, responseDeserialize } = methodOf(method)
+    return new Promise((resolve, reject) => {
+      const call = this.#client.makeUnaryRequest(
+        path,
+        requestSerialize,
+        responseDeserialize,
+        request,
+        metadataOf(token),
+        { deadline: timeOfDay() + timeoutMs },
+        (error, response) => {
+          this.#calls.delete(call)
+          if (error) reject(this.#errorOf(error))
+          else resolve(response as Response)
+        },
+      )
+      this.#calls.add(call)
+    })
+  }
+
+  /** etcd's errors share their codes, so their exact text is part of its API. */
+  #errorOf(cause: ServiceError): Error {
+    const { code, details } = cause
+    const message = `${this.#address}: ${details || cause.message}`
+    if (details === errors.compacted.message) return new CompactedError(message)
+    if (
+      code === status.UNAUTHENTICATED ||
+      details === errors.authFailed.message ||
+      details === errors.userEmpty.message
+    )
+      return new UnauthenticatedError(message)
+    if (code === status.PERMISSION_DENIED) return new PermissionDeniedError(message)
+    if (code === status.RESOURCE_EXHAUSTED) return new ResourceExhaustedError(message)
+    return new UnavailableError(message, { cause })
+  }
+}
+
+function methodOf(fullName: string): Method {
+  const [service, name] = fullName.split('.') as [string, string]
+  return methodsOf(loadEtcdProtos(), `etcdserverpb.${service}`)[name]!
+}
+
+function metadataOf(token: string | undefined): Metadata {
+  const metadata = new Metadata()
+  // Otherwise a member that is cut off from the others keeps a watch open, and silent.
+  metadata.set('hasleader', 'true')
+  if (token !== undefined) metadata.set('token', token)
+  return metadata
+}

@@ -1,0 +1,54 @@
+import { readFileSync } from 'node:fs'
+import type { Clock } from '../clock.ts'
+import type { NodeConfig } from '../config/config.ts'
+import { InvalidArgumentError } from '../errors.ts'
+import type { Access, Source } from './source.ts'
+
+/** The beginning of etcd's endpoints; `etcds` has TLS. */
+const ETCD = /^etcds?:\/\//
+
+/**
+ * Opens the source behind endpoints that are separated by commas. Its code is loaded only now, because most nodes never need it.
+ * Rejects with InvalidArgumentError if the endpoints or this node's credentials are unusable.
+ */
+export async function openSource(
+  source: string,
+  prefix: Uint8Array,
+  config: NodeConfig,
+  clock: Clock,
+): Promise<Source> {
+  const { followTlsCa: ca, followTlsCert: cert, followTlsKey: key } = config
+  const endpoints = source.split(',')
+  const hasTls = (ca ?? cert ?? key) !== undefined || endpoints.some((each) => each.startsWith('etcds://'))
+  const access = { endpoints, tls: hasTls ? { ca, cert, key } : undefined, login: loginOf(config) }
+  if (ETCD.test(source)) {
+    const { EtcdSource } = await import('./etcd-source.ts')
+    return new EtcdSource({ ...access, endpoints: endpoints.map(etcdAddressOf) }, prefix, clock)
+  }
+  const { BalsaSource } = await import('./balsa-source.ts')
+  return new BalsaSource(access, prefix, clock)
+}
+
+function etcdAddressOf(endpoint: string): string {
+  const address = endpoint.replace(ETCD, '')
+  const port = Number(/^(?:\[[\da-f:.]+\]|[\w.-]+):(\d+)$/i.exec(address)?.[1])
+  if (port > 0 && port <= 65_535) return address
+  throw new InvalidArgumentError(
+    `${JSON.stringify(endpoint)} is not an address: write etcd://HOST:PORT,HOST:PORT`,
+  )
+}
+
+function loginOf({ followUser: user, followPasswordFile: file }: NodeConfig): Access['login'] {
+  if (user === undefined && file === undefined) return undefined
+  if (user === undefined || file === undefined)
+    throw new InvalidArgumentError(
+      'start the nodes with both --follow-user and --follow-password-file, or neither',
+    )
+  try {
+    return { user, password: readFileSync(file, 'utf8').replace(/\r?\n$/, '') }
+  } catch (cause) {
+    throw new InvalidArgumentError(`--follow-password-file cannot be read: ${(cause as Error).message}`, {
+      cause,
+    })
+  }
+}
