@@ -27,6 +27,8 @@ const DESCRIPTOR = /^\/(?:dev|proc\/self)\/fd\/(\d+)$/
 export interface BackupTarget {
   /** True if the backup goes to standard output. Then nothing else may be printed there. */
   readonly isStandardOutput: boolean
+  /** The directory of the file. Absent for a pipe or a device. */
+  readonly directory?: string
   write(bytes: Uint8Array): Promise<void>
   /** Call this when the backup is complete. Makes it durable and gives it its final name. */
   finish(): Promise<void>
@@ -92,6 +94,10 @@ class FileTarget implements BackupTarget {
     } catch (error) {
       throw new UsageError(`${path} cannot be written: ${(error as Error).message}`)
     }
+  }
+
+  get directory(): string {
+    return dirname(this.#path)
   }
 
   write(bytes: Uint8Array): Promise<void> {

@@ -1,5 +1,4 @@
 import type { PackageDefinition } from '@grpc/proto-loader'
-import { status } from '../rpc/status.ts'
 import type { UnaryHandler } from '../rpc/unary-call.ts'
 import type { Callers } from '../services/callers.ts'
 import type { Ways } from '../services/routed-request.ts'
@@ -7,6 +6,7 @@ import type { MemberStatus } from '../wire/members.ts'
 import { Writer } from '../wire/protobuf.ts'
 import { authAnswers } from './admin/auth.ts'
 import { clusterAnswers } from './admin/cluster.ts'
+import { snapshotResponder, type SnapshotSpace } from './admin/snapshot.ts'
 import { electionAnswers, observeHandler } from './coordination/election.ts'
 import { kvAnswers } from './kv/kv.ts'
 import { keepAliveHandler, leaseAnswers } from './lease.ts'
@@ -23,6 +23,7 @@ import { etcdNews, WatchStream } from './watch.ts'
 export interface EtcdServicesParts extends Omit<EtcdNodeParts, 'store' | 'callers'> {
   readonly ways: Ways
   readonly callers: Callers
+  readonly snapshotSpace: SnapshotSpace
   /** True if the port for clients has TLS, and that for nodes. */
   readonly tls: { readonly clients: boolean; readonly nodes: boolean }
 }
@@ -37,7 +38,13 @@ export interface EtcdServices {
 }
 
 /** Makes all services of etcd's API (see docs/etcd.md), as a translation on top of Balsa's store. */
-export function etcdServices({ ways, callers, tls, ...parts }: EtcdServicesParts): EtcdServices {
+export function etcdServices({
+  ways,
+  callers,
+  tls,
+  snapshotSpace,
+  ...parts
+}: EtcdServicesParts): EtcdServices {
   const protos = loadEtcdProtos()
   const node = new EtcdNode({ ...parts, callers, store: new EtcdStore({ ...ways, callers }) })
   const url = (isSecure: boolean, address: string): string[] =>
@@ -71,6 +78,7 @@ export function etcdServices({ ways, callers, tls, ...parts }: EtcdServicesParts
   handlers.set(Range!.path, plainGets(node, handlers.get(Range!.path)!))
   handlers.set(Put!.path, plainPuts(node, handlers.get(Put!.path)!))
   const form = etcdNews(node)
+  const snapshot = methodsOf(protos, 'etcdserverpb.Maintenance').Snapshot!
   const streams: [Method, (stream: EtcdStream, method: Method) => void][] = [
     [
       methodsOf(protos, 'etcdserverpb.Watch').Watch!,
@@ -91,7 +99,7 @@ export function etcdServices({ ways, callers, tls, ...parts }: EtcdServicesParts
           streamRange(node, request, caller, (response) => send(wrapped(response))),
         )(stream),
     ],
-    [methodsOf(protos, 'etcdserverpb.Maintenance').Snapshot!, refuseSnapshot],
+    [snapshot, responsesHandler(snapshot, snapshotResponder(node, snapshot, snapshotSpace))],
   ]
   return {
     ...{ protos, node },
@@ -100,12 +108,6 @@ export function etcdServices({ ways, callers, tls, ...parts }: EtcdServicesParts
       streams.map(([method, handle]) => [method.path, (stream: EtcdStream) => handle(stream, method)]),
     ),
   }
-}
-
-function refuseSnapshot(stream: EtcdStream): void {
-  const details =
-    'Balsa has no files of bbolt: use `balsa backup`, or copy the keys with `etcdctl make-mirror`'
-  stream.finish({ code: status.UNIMPLEMENTED, details })
 }
 
 /** A RangeStreamResponse with this RangeResponse. */

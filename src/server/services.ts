@@ -126,6 +126,8 @@ export function addServices(parts: ServicesParts): {
   const etcd = etcdServices({
     ...{ id, clusterId, ways, atLeader, callers, replica, clock: systemClock() },
     maxRequestBytes: config.maxValueBytes,
+    // A snapshot fails well before writes would be refused.
+    snapshotSpace: { directory: config.dataDir, reserveBytes: 2 * config.minFreeBytes },
     tls: { clients: certificates.clients !== undefined, nodes: certificates.nodes !== undefined },
   })
   clients.answerCalls(etcd.unary)

@@ -65,8 +65,7 @@ describe("streams of etcd's API", () => {
           .on('data', () => {})
           .on('error', (error) => resolve((error as unknown as { code: number }).code))
       })
-      // Snapshots are refused whatever the request says.
-      assert.equal(code, path.endsWith('/Snapshot') ? 12 : 13, path)
+      assert.equal(code, 13, path)
     }
     client.close()
   })

@@ -17,6 +17,9 @@ import { interruptible } from '../signals.ts'
 interface BackupFlags {
   readonly force?: boolean
   readonly data?: string
+  readonly format: 'balsa' | 'etcd'
+  readonly from?: string
+  readonly disableAuth?: boolean
 }
 
 /** `balsa backup FILE` copies a running cluster consistently. `balsa backup verify FILE` checks such a copy. */
@@ -29,6 +32,18 @@ export function addBackup(program: Command, invocation: Invocation): void {
     .addOption(
       new Option('--data <dir>', 'copy the data directory of a stopped node instead of a running cluster'),
     )
+    .addOption(
+      new Option('--format <format>', 'etcd writes a file for `etcdutl snapshot restore`')
+        .choices(['balsa', 'etcd'])
+        .default('balsa'),
+    )
+    .addOption(
+      new Option(
+        '--from <file>',
+        'with --format etcd: convert this backup instead of a running cluster',
+      ).conflicts('data'),
+    )
+    .addOption(new Option('--disable-auth', 'with --format etcd: switch access control off in the file'))
   command.addHelpText(
     'after',
     '\nHere --time-out limits how long a node may send nothing (default: 30s). The backup as a whole has no time limit.',
@@ -45,20 +60,25 @@ export function addBackup(program: Command, invocation: Invocation): void {
 
 async function backUp(
   name: string,
-  { force = false, data }: BackupFlags,
+  { force = false, data, format, from, disableAuth = false }: BackupFlags,
   command: Command,
   invocation: Invocation,
 ): Promise<void> {
   const { context } = invocation
   const options = globalOptions(command, context.env)
+  if (format !== 'etcd' && (from !== undefined || disableAuth))
+    throw new UsageError(`${disableAuth ? '--disable-auth' : '--from'} needs --format etcd`)
+  const etcd = format === 'etcd' ? await import('../etcd-backup.ts') : undefined
   await interruptible(context.signals, async (signal) => {
     const target = await openBackupTarget(name, context, { force, signal })
     let summary: BackupSummary
     try {
-      summary =
-        data === undefined
-          ? await copy(await askForBackup(context, options, signal), target, context)
-          : await copyStopped(data, target, context, signal)
+      const conversion = { target, context, signal, disableAuth }
+      const take = (stream: BackupStream): Promise<BackupSummary> =>
+        etcd === undefined ? copy(stream, target, context) : etcd.convertStream(stream, conversion)
+      if (etcd !== undefined && from !== undefined) summary = await etcd.convertFile(from, conversion)
+      else if (data !== undefined) summary = await copyStopped(data, take, context, signal)
+      else summary = await take(await askForBackup(context, options, signal))
       await target.finish()
     } catch (error) {
       await target.abandon()
@@ -95,7 +115,7 @@ async function copy(
 /** Copies the data directory of a stopped node. */
 async function copyStopped(
   data: string,
-  target: BackupTarget,
+  take: (stream: BackupStream) => Promise<BackupSummary>,
   context: CliContext,
   signal: AbortSignal,
 ): Promise<BackupSummary> {
@@ -110,7 +130,7 @@ async function copyStopped(
         yield chunk
       }
     }
-    return copy({ head, chunks: untilEnded() }, target, context)
+    return take({ head, chunks: untilEnded() })
   })
 }
 

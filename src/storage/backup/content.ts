@@ -19,6 +19,8 @@ export interface BackupWriting {
   readonly head: BackupHead
   readonly chunks: AsyncIterable<Uint8Array>
   readonly createdAt: Date
+  /** A place where the state is built as well. */
+  readonly destination?: Destination
   /** Appends bytes to the file. */
   write(bytes: Uint8Array): Promise<void>
   /** Called after each chunk with the bytes and keys written so far. */
@@ -44,7 +46,7 @@ export async function writeBackup(writing: BackupWriting): Promise<BackupSummary
     meta: Buffer.from(given.meta).toString('base64'),
   }
   const encoder = new BackupEncoder()
-  const builder = new StateBuilder(meta, nowhere())
+  const builder = new StateBuilder(meta, writing.destination ?? nowhere())
   await writing.write(encoder.begin(head))
   for await (const chunk of chunks) {
     await builder.add(chunk)

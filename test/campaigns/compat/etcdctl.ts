@@ -15,7 +15,6 @@ export const etcdctl: Suite = {
   isLong: true,
   known: {
     'get l1 --keys-only -w json': 'it shows the lease, which etcd 3.7 lost',
-    'snapshot save s.db': 'there is no file of bbolt, but `balsa backup`',
   },
   run: compareSessions,
 }
@@ -231,6 +230,7 @@ class Session {
       .replace(/^("(ClusterID|MemberID|RaftTerm|Hash|ID)" : )\d+/gm, '$1N')
       .replace(/remaining\(\d+/g, 'remaining(N')
       .replace(/(took =? ?|"took":")[\d.]+[mµ]?s/g, '$1T')
+      .replace(/^\{"level":"info".*?"msg":("[^"]*").*/gm, 'LOG $1')
       .replace(/^\{"level":.*?"error":/gm, 'LOG ')
       .replace(/\d+(\.\d+)? (GB|kB|MB|B)\b/g, 'SIZE')
       .replace(/^(ENDPOINT, )\d+(?=,)/gm, '$1HASH')

@@ -1,0 +1,78 @@
+import { tmpdir } from 'node:os'
+import type { BackupStream } from '../client/backup.ts'
+import { decodeMeta } from '../kv/layout.ts'
+import { type BackupSummary, readBackup, writeBackup } from '../storage/backup/content.ts'
+import { BACKUP_WITH_PACKS } from '../storage/backup/format.ts'
+import { EtcdSnapshotWriter } from '../storage/etcd-snapshot/writer.ts'
+import { counted, openBackupFile } from './backup-file.ts'
+import type { BackupTarget } from './backup-target.ts'
+import { type CliContext, write } from './context.ts'
+import { UsageError } from './failure.ts'
+import { showProgress } from './progress.ts'
+
+interface Conversion {
+  readonly target: BackupTarget
+  readonly context: CliContext
+  readonly signal: AbortSignal
+  readonly disableAuth: boolean
+}
+
+/** Writes a snapshot for etcd from the backup that a node sends. */
+export function convertStream(
+  { head, chunks }: BackupStream,
+  conversion: Conversion,
+): Promise<BackupSummary> {
+  return convert(conversion, async (writer) => {
+    using progress = showProgress(
+      conversion.context.stderr,
+      `Backup from ${head.nodeId}`,
+      head.estimatedBytes,
+    )
+    writer.begin(head.meta)
+    return await writeBackup({
+      head,
+      chunks,
+      createdAt: new Date(),
+      destination: writer.destination,
+      write: async () => {},
+      progress: (bytes, keys) => progress.at(bytes, keys),
+    })
+  })
+}
+
+/** Writes a snapshot for etcd from a backup file. */
+export function convertFile(path: string, conversion: Conversion): Promise<BackupSummary> {
+  const { context, signal } = conversion
+  return convert(conversion, async (writer) => {
+    const { name, size, bytes } = await openBackupFile(path, context, signal)
+    using progress = showProgress(context.stderr, 'Converting', size)
+    const source = counted(bytes, (count) => progress.at(count))
+    return await readBackup(source, {
+      name,
+      destination: writer.destination,
+      begun(head, format) {
+        if (format === BACKUP_WITH_PACKS)
+          throw new UsageError(`${name} has an older format: restore it, and back up the new cluster`)
+        writer.begin(Buffer.from(head.meta, 'base64'))
+      },
+    })
+  })
+}
+
+async function convert(
+  { target, context, signal, disableAuth }: Conversion,
+  fill: (writer: EtcdSnapshotWriter) => Promise<BackupSummary>,
+): Promise<BackupSummary> {
+  const directory = target.directory ?? tmpdir()
+  await using writer = new EtcdSnapshotWriter({ directory, reserveBytes: 0, signal, disableAuth })
+  const summary = await fill(writer)
+  for await (const piece of writer.pieces()) await target.write(piece)
+  if (decodeMeta(summary.meta.encoded).rights.enabled && !disableAuth) {
+    await write(
+      context.stderr,
+      "Access control is on, and etcd cannot check Balsa's passwords. Set them again there with a client certificate " +
+        'for root, or write the file with --disable-auth.\n',
+    )
+  }
+  return summary
+}

@@ -1,0 +1,177 @@
+import {
+  BOLT_MAGIC,
+  BOLT_VERSION,
+  BUCKET_FLAG,
+  BUCKET_HEADER,
+  ELEMENT_BYTES,
+  metaChecksum,
+  MetaField,
+  PAGE_HEADER,
+  PageKind,
+} from './format.ts'
+import type { ScratchFile } from './scratch.ts'
+
+const PAGE_BYTES = 4096
+const META_PAGES = 2
+
+/** Tells bbolt to find the free pages by itself. */
+const NO_FREE_LIST = 2n ** 64n - 1n
+
+/** Pages are written and read in pieces of about this many bytes. */
+const PIECE_BYTES = 256 * 1024
+
+/** A key with its value in a leaf, or with the page of its child in a branch. */
+type Element = readonly [key: Uint8Array, value: Uint8Array | number]
+
+/**
+ * Writes a bbolt database. Its first two pages name the root, which is known last. So the other pages wait in a temporary
+ * file.
+ */
+export class BoltWriter {
+  readonly #file: ScratchFile
+  readonly #buckets: ReadonlyMap<string, Tree>
+  #pages = META_PAGES
+  #unwritten: Buffer[] = []
+  #unwrittenBytes = 0
+  #root = 0
+
+  constructor(file: ScratchFile, buckets: readonly string[]) {
+    this.#file = file
+    this.#buckets = new Map(buckets.toSorted().map((name) => [name, this.#tree(0)]))
+  }
+
+  /** The size of the finished database, in bytes. */
+  get size(): number {
+    return this.#pages * PAGE_BYTES
+  }
+
+  /** The keys of each bucket must come in ascending order. */
+  async put(bucket: string, key: Uint8Array, value: Uint8Array): Promise<void> {
+    this.#buckets.get(bucket)!.add([key, value])
+    if (this.#unwrittenBytes >= PIECE_BYTES) await this.#flush()
+  }
+
+  async finish(): Promise<void> {
+    const root = this.#tree(BUCKET_FLAG)
+    for (const [name, tree] of this.#buckets) {
+      const header = Buffer.alloc(BUCKET_HEADER)
+      header.writeBigUInt64LE(BigInt(tree.finish()))
+      root.add([Buffer.from(name), header])
+    }
+    this.#root = root.finish()
+    await this.#flush()
+  }
+
+  /** Reads the finished database. */
+  async *pieces(): AsyncGenerator<Buffer> {
+    yield Buffer.concat([this.#metaPage(0), this.#metaPage(1)])
+    const end = this.size - META_PAGES * PAGE_BYTES
+    for (let at = 0; at < end; at += PIECE_BYTES)
+      yield await this.#file.read(at, Math.min(PIECE_BYTES, end - at))
+  }
+
+  #tree(flags: number): Tree {
+    return new Tree((elements) => {
+      const id = this.#pages
+      const page = treePage(id, elements, flags)
+      this.#pages += page.length / PAGE_BYTES
+      this.#unwritten.push(page)
+      this.#unwrittenBytes += page.length
+      return id
+    })
+  }
+
+  async #flush(): Promise<void> {
+    const bytes = Buffer.concat(this.#unwritten)
+    this.#unwritten = []
+    this.#unwrittenBytes = 0
+    await this.#file.append(bytes)
+  }
+
+  #metaPage(id: number): Buffer {
+    const page = newPage(id, PageKind.Meta, 0, PAGE_BYTES)
+    page.writeUInt32LE(BOLT_MAGIC, MetaField.Magic)
+    page.writeUInt32LE(BOLT_VERSION, MetaField.Version)
+    page.writeUInt32LE(PAGE_BYTES, MetaField.PageSize)
+    page.writeBigUInt64LE(BigInt(this.#root), MetaField.Root)
+    page.writeBigUInt64LE(NO_FREE_LIST, MetaField.FreeList)
+    page.writeBigUInt64LE(BigInt(this.#pages), MetaField.Pages)
+    page.writeBigUInt64LE(BigInt(id), MetaField.Transaction)
+    page.writeBigUInt64LE(metaChecksum(page), MetaField.Checksum)
+    return page
+  }
+}
+
+/** Builds a B+ tree from the bottom up. It holds the last page of one level, and the tree of the levels above. */
+class Tree {
+  readonly #writePage: (elements: readonly Element[]) => number
+  #elements: Element[] = []
+  #bytes = PAGE_HEADER
+  #above: Tree | undefined
+
+  constructor(writePage: (elements: readonly Element[]) => number) {
+    this.#writePage = writePage
+  }
+
+  add(element: Element): void {
+    // bbolt panics when it rebalances below a branch with one child. So each page has two elements, and leaves two for the next.
+    if (this.#bytes > PAGE_BYTES && this.#elements.length > 2) {
+      const last = this.#elements.pop()!
+      this.#handUp()
+      this.#elements = [last]
+      this.#bytes = PAGE_HEADER + sizeOf(last)
+    }
+    this.#elements.push(element)
+    this.#bytes += sizeOf(element)
+  }
+
+  /** Returns the root's page. */
+  finish(): number {
+    if (this.#above === undefined) return this.#writePage(this.#elements)
+    this.#handUp()
+    return this.#above.finish()
+  }
+
+  #handUp(): void {
+    this.#above ??= new Tree(this.#writePage)
+    // Copied, or the key would keep the buffer that it is a part of in memory.
+    this.#above.add([new Uint8Array(this.#elements[0]![0]), this.#writePage(this.#elements)])
+  }
+}
+
+function treePage(id: number, elements: readonly Element[], flags: number): Buffer {
+  const kind = typeof elements[0]?.[1] === 'number' ? PageKind.Branch : PageKind.Leaf
+  const bytes = elements.reduce((sum, element) => sum + sizeOf(element), PAGE_HEADER)
+  const page = newPage(id, kind, elements.length, bytes)
+  let at = PAGE_HEADER
+  let data = at + elements.length * ELEMENT_BYTES
+  for (const [key, value] of elements) {
+    const position = data - at
+    page.set(key, data)
+    data += key.length
+    if (typeof value === 'number') {
+      for (const field of [position, key.length]) at = page.writeUInt32LE(field, at)
+      at = page.writeBigUInt64LE(BigInt(value), at)
+    } else {
+      for (const field of [flags, position, key.length, value.length]) at = page.writeUInt32LE(field, at)
+      page.set(value, data)
+      data += value.length
+    }
+  }
+  return page
+}
+
+/** A page with its header, and with as many overflow pages as `bytes` need. */
+function newPage(id: number, kind: number, elements: number, bytes: number): Buffer {
+  const pages = Math.ceil(bytes / PAGE_BYTES)
+  const page = Buffer.alloc(pages * PAGE_BYTES)
+  page.writeBigUInt64LE(BigInt(id))
+  page.writeUInt16LE(kind, 8)
+  page.writeUInt16LE(elements, 10)
+  page.writeUInt32LE(pages - 1, 12)
+  return page
+}
+
+function sizeOf([key, value]: Element): number {
+  return ELEMENT_BYTES + key.length + (typeof value === 'number' ? 0 : value.length)
+}

@@ -1,0 +1,168 @@
+import { setImmediate } from 'node:timers/promises'
+import { Reader, Writer } from '../../wire/protobuf.ts'
+import type { Scratch, ScratchFile } from './scratch.ts'
+
+export type Entry = readonly [key: Buffer, value: Uint8Array]
+
+export interface SortLimits {
+  /** The most entries and bytes that are sorted in memory. That blocks the event loop, so it has to be brief. */
+  readonly runEntries: number
+  readonly runBytes: number
+  /** The most runs that are merged at once. A block of each is in memory. */
+  readonly fanIn: number
+}
+
+const LIMITS: SortLimits = Object.freeze({ runEntries: 8192, runBytes: 4 * 1024 * 1024, fanIn: 32 })
+
+/** Entries are written, read and handed on in blocks of about this many bytes. In a file, each follows its length. */
+const BLOCK_BYTES = 128 * 1024
+const LENGTH_BYTES = 4
+
+/** A part of a file whose entries are in order. */
+interface Run {
+  readonly start: number
+  end: number
+}
+
+/** Sorts more entries by their keys than fit into memory: an external merge sort. */
+export class ExternalSort {
+  readonly #scratch: Scratch
+  readonly #limits: SortLimits
+  #file: RunFile
+  #entries: Entry[] = []
+  #bytes = 0
+
+  constructor(scratch: Scratch, limits = LIMITS) {
+    this.#scratch = scratch
+    this.#limits = limits
+    this.#file = new RunFile(scratch.file())
+  }
+
+  async add(entry: Entry): Promise<void> {
+    this.#entries.push(entry)
+    this.#bytes += sizeOf(entry)
+    const { runEntries, runBytes } = this.#limits
+    if (this.#entries.length >= runEntries || this.#bytes >= runBytes) await this.#spill()
+  }
+
+  /** All entries in order, a block at a time. Can be called once. */
+  async *sorted(): AsyncGenerator<readonly Entry[]> {
+    await this.#spill()
+    const { fanIn } = this.#limits
+    while (this.#file.runs.length > fanIn) {
+      const longer = new RunFile(this.#scratch.file())
+      const { runs } = this.#file
+      for (let i = 0; i < runs.length; i += fanIn)
+        for await (const block of this.#file.merged(runs.slice(i, i + fanIn))) await longer.write(block)
+      await this.#file.close()
+      this.#file = longer
+    }
+    yield* this.#file.merged(this.#file.runs)
+    await this.#file.close()
+  }
+
+  async #spill(): Promise<void> {
+    const entries = this.#entries.sort(([a], [b]) => Buffer.compare(a, b))
+    this.#entries = []
+    this.#bytes = 0
+    await this.#file.write(entries)
+  }
+}
+
+/** The place that a merge has reached in a run. */
+interface Cursor {
+  readonly blocks: AsyncIterator<Entry[], undefined>
+  block: Entry[]
+  at: number
+}
+
+class RunFile {
+  readonly runs: Run[] = []
+  readonly #file: ScratchFile
+  #lastKey: Buffer | undefined
+
+  constructor(file: ScratchFile) {
+    this.#file = file
+  }
+
+  /** Appends sorted entries. They continue the last run if they can, so input that is in order needs no merging. */
+  async write(entries: readonly Entry[]): Promise<void> {
+    for (let i = 0; i < entries.length;) {
+      const continues = this.#lastKey !== undefined && Buffer.compare(this.#lastKey, entries[i]![0]) <= 0
+      const writer = new Writer(2 * BLOCK_BYTES)
+      writer.raw(new Uint8Array(LENGTH_BYTES))
+      for (let bytes = 0; i < entries.length && bytes < BLOCK_BYTES; i++) {
+        const entry = entries[i]!
+        for (const part of entry) {
+          writer.varint(part.length)
+          writer.raw(part)
+        }
+        bytes += sizeOf(entry)
+        this.#lastKey = entry[0]
+      }
+      const block = writer.finish()
+      block.writeUInt32LE(block.length - LENGTH_BYTES)
+      const start = await this.#file.append(block)
+      if (!continues) this.runs.push({ start, end: start })
+      this.runs.at(-1)!.end += block.length
+    }
+  }
+
+  async *merged(runs: readonly Run[]): AsyncGenerator<Entry[]> {
+    const cursors: Cursor[] = []
+    for (const run of runs) {
+      const blocks = this.#blocksOf(run)
+      insert(cursors, { blocks, block: (await blocks.next()).value!, at: 0 })
+    }
+    let block: Entry[] = []
+    let bytes = 0
+    for (let least = cursors.pop(); least !== undefined; least = cursors.pop()) {
+      const entry = least.block[least.at++]!
+      block.push(entry)
+      bytes += sizeOf(entry)
+      if (least.at === least.block.length) {
+        least.block = (await least.blocks.next()).value ?? []
+        least.at = 0
+      }
+      if (least.block.length > 0) insert(cursors, least)
+      if (bytes < BLOCK_BYTES && cursors.length > 0) continue
+      yield block
+      block = []
+      bytes = 0
+      // Runs that advance evenly need no read for many blocks.
+      await setImmediate()
+    }
+  }
+
+  close(): Promise<void> {
+    return this.#file.close()
+  }
+
+  async *#blocksOf({ start, end }: Run): AsyncGenerator<Entry[], undefined> {
+    for (let position = start; position < end;) {
+      const length = (await this.#file.read(position, LENGTH_BYTES)).readUInt32LE()
+      const reader = new Reader(await this.#file.read(position + LENGTH_BYTES, length))
+      position += LENGTH_BYTES + length
+      const block: Entry[] = []
+      while (reader.position < reader.end) block.push([reader.bytes(), reader.bytes()])
+      yield block
+    }
+  }
+}
+
+/** Keeps the cursors in descending order of their next keys. */
+function insert(cursors: Cursor[], cursor: Cursor): void {
+  const [key] = cursor.block[cursor.at]!
+  let low = 0
+  for (let high = cursors.length; low < high;) {
+    const middle = (low + high) >> 1
+    const { block, at } = cursors[middle]!
+    if (Buffer.compare(block[at]![0], key) > 0) low = middle + 1
+    else high = middle
+  }
+  cursors.splice(low, 0, cursor)
+}
+
+function sizeOf([key, value]: Entry): number {
+  return key.length + value.length
+}

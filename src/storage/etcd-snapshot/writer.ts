@@ -1,0 +1,260 @@
+import { createHash } from 'node:crypto'
+import { decodeMeta, META_KEY, type Meta, Prefix } from '../../kv/layout.ts'
+import { decodeLease } from '../../kv/leases.ts'
+import { ROOT } from '../../kv/rights.ts'
+import { entryOf, RowReader } from '../../kv/rows/change.ts'
+import type { StateChange } from '../../kv/types.ts'
+import { NO_BYTES } from '../../wire/protobuf.ts'
+import { keyAfter } from '../../wire/range.ts'
+import type { Permission, RightsTable } from '../../wire/rights.ts'
+import { type Destination, nowhere } from '../snapshot/builder.ts'
+import { BoltWriter } from './bolt-writer.ts'
+import { type Entry, ExternalSort } from './external-sort.ts'
+import {
+  Access,
+  REVISION_BYTES,
+  REVISION_SEPARATOR,
+  storedKey,
+  storedLease,
+  type StoredPermission,
+  storedRole,
+  storedUser,
+  TOMBSTONE,
+} from './format.ts'
+import { Scratch, type ScratchOptions } from './scratch.ts'
+
+const BUCKETS = Object.freeze([
+  'alarm',
+  'auth',
+  'authRoles',
+  'authUsers',
+  'cluster',
+  'key',
+  'lease',
+  'members',
+  'members_removed',
+  'meta',
+])
+
+/** etcd upgrades an older storage schema, and refuses a newer one. This is the first that has a version. */
+const STORAGE_VERSION = '3.6.0'
+
+/** The place of a change's number within its revision, in a key of the bucket `key`. */
+const SUB_REVISION = 9
+const KEY_LENGTH_BYTES = 4
+
+export interface EtcdSnapshotOptions extends ScratchOptions {
+  /** Writes access control as switched off. Users and roles are kept. */
+  readonly disableAuth?: boolean
+}
+
+/**
+ * Turns a state into a file like those of `etcdctl snapshot save`. Call `begin`, build the state in `destination`, then
+ * read `pieces`.
+ *
+ * etcd wants all changes in the order of revisions. Those up to the compaction are in no order here, and some of them are
+ * obsolete (see `Cleaning`). So they are first sorted by key, to find the newest of each, and then by revision with the rest.
+ */
+export class EtcdSnapshotWriter implements AsyncDisposable {
+  readonly destination: Destination = {
+    ...nowhere(),
+    store: { write: (records) => this.#take(records), close: async () => {} },
+  }
+  readonly #disableAuth: boolean
+  readonly #scratch: Scratch
+  readonly #bolt: BoltWriter
+  readonly #byKey: ExternalSort
+  readonly #byRevision: ExternalSort
+  #compactedRevision = 0
+  #changes = 0
+
+  constructor({ disableAuth = false, ...scratch }: EtcdSnapshotOptions) {
+    this.#disableAuth = disableAuth
+    this.#scratch = new Scratch(scratch)
+    this.#bolt = new BoltWriter(this.#scratch.file(), BUCKETS)
+    this.#byKey = new ExternalSort(this.#scratch)
+    this.#byRevision = new ExternalSort(this.#scratch)
+  }
+
+  /** Takes the state's meta record ahead of its rows. */
+  begin(meta: Uint8Array): void {
+    this.#compactedRevision = decodeMeta(meta).compactedRevision
+  }
+
+  /** The size of the finished file without its hash. */
+  get databaseBytes(): number {
+    return this.#bolt.size
+  }
+
+  /** Reads the finished file. The last piece is the hash of the others. */
+  async *pieces(): AsyncGenerator<Uint8Array> {
+    const hash = createHash('sha256')
+    for await (const piece of this.#bolt.pieces()) {
+      hash.update(piece)
+      yield piece
+    }
+    yield hash.digest()
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#scratch[Symbol.asyncDispose]()
+  }
+
+  async #take(records: Iterable<StateChange>): Promise<void> {
+    for (const [key, record] of records) {
+      if (key[0] === Prefix.Row) await this.#takeRow(record!)
+      else if (key[0] === Prefix.Lease) {
+        const { id, ttlMs } = decodeLease(key, record!)
+        await this.#bolt.put(
+          'lease',
+          uint64(id),
+          storedLease.encode({ id, ttlSeconds: Math.ceil(ttlMs / 1000) }),
+        )
+      } else if (Buffer.compare(key, META_KEY) === 0) await this.#finish(decodeMeta(record!))
+    }
+  }
+
+  async #takeRow(row: Uint8Array): Promise<void> {
+    for (const change = new RowReader(row); change.next();) {
+      const { key, revision, isDeletion } = change
+      // Until they are sorted, changes are numbered throughout. That keeps their order within a revision.
+      const place = revisionKey(revision, this.#changes++, isDeletion)
+      const entry = entryOf(change)
+      const value = storedKey.encode(isDeletion ? { ...entry, modRevision: 0 } : entry)
+      if (revision > this.#compactedRevision) await this.#byRevision.add([place, value])
+      else await this.#byKey.add([joinKey(key, place), value])
+    }
+  }
+
+  async #finish({ revision, compactedRevision, rights }: Meta): Promise<void> {
+    // etcd can still watch the revision that it was compacted to. Balsa has dropped the changes that made it.
+    const compacted = compactedRevision === 0 ? 0 : Math.min(compactedRevision + 1, revision)
+    await this.#keepNewest(compacted)
+    const last = await this.#putChanges()
+    // A restored cluster begins above its last change. `etcdutl --bump-revision` marks that in the same way.
+    if (revision > Math.max(1, last, compacted)) await this.#bolt.put('key', revisionKey(revision), NO_BYTES)
+    await this.#putRights(rights.table)
+    const compaction = compacted === 0 ? [] : ['finishedCompactRev', 'scheduledCompactRev']
+    await this.#putNamed('meta', [
+      ...compaction.map((name) => [name, revisionKey(compacted)] as const),
+      ['storageVersion', Buffer.from(STORAGE_VERSION)],
+      // A restore replaces these two.
+      ['consistent_index', uint64(1)],
+      ['term', uint64(1)],
+    ])
+    await this.#bolt.finish()
+  }
+
+  /** Passes on the newest change of each key up to the compaction, except for deletions that nobody can watch. */
+  async #keepNewest(compacted: number): Promise<void> {
+    const keep = async ([place, value]: Entry): Promise<void> => {
+      if (place[REVISION_BYTES] === TOMBSTONE && revisionIn(place) < compacted) return
+      // Copied, or a few survivors would keep many blocks in memory.
+      await this.#byRevision.add([Buffer.from(place), Buffer.from(value)])
+    }
+    let newest: { key: Buffer; change: Entry } | undefined
+    for await (const block of this.#byKey.sorted()) {
+      for (const [joined, value] of block) {
+        const [key, place] = splitKey(joined)
+        if (newest !== undefined && !newest.key.equals(key)) await keep(newest.change)
+        newest = { key, change: [place, value] }
+      }
+    }
+    if (newest !== undefined) await keep(newest.change)
+  }
+
+  /** Returns the revision of the last change. */
+  async #putChanges(): Promise<number> {
+    let last = 0
+    let sub = 0
+    for await (const block of this.#byRevision.sorted()) {
+      for (const [place, value] of block) {
+        const revision = revisionIn(place)
+        sub = revision === last ? sub + 1 : 0
+        last = revision
+        place.writeBigUInt64BE(BigInt(sub), SUB_REVISION)
+        await this.#bolt.put('key', place, value)
+      }
+    }
+    return last
+  }
+
+  async #putRights({ enabled, changes, users, roles }: RightsTable): Promise<void> {
+    await this.#putNamed('auth', [
+      ['authEnabled', Buffer.of(Number(enabled && !this.#disableAuth))],
+      ['authRevision', uint64(changes + 1)],
+    ])
+    await this.#putNamed(
+      'authUsers',
+      users.map((user) => [
+        user.name,
+        storedUser.encode({
+          name: user.name,
+          // etcd cannot check a hash of scrypt. An empty one matches no password.
+          password: NO_BYTES,
+          // etcd finds a user's roles, and a role's permissions, by binary search.
+          roles: user.roles.toSorted(compareNames),
+          options: { noPassword: user.password.length === 0 },
+        }),
+      ]),
+    )
+    const root = users.some((user) => user.roles.includes(ROOT)) ? [{ name: ROOT, permissions: [] }] : []
+    await this.#putNamed(
+      'authRoles',
+      [...roles, ...root].map(({ name, permissions }) => {
+        const sorted = permissions.map(permissionOf).sort((a, b) => Buffer.compare(a.key, b.key))
+        return [name, storedRole.encode({ name, permissions: sorted })]
+      }),
+    )
+  }
+
+  async #putNamed(bucket: string, entries: readonly (readonly [string, Uint8Array])[]): Promise<void> {
+    for (const [name, value] of entries.toSorted(([a], [b]) => compareNames(a, b)))
+      await this.#bolt.put(bucket, Buffer.from(name), value)
+  }
+}
+
+function permissionOf({ from, to, read, write }: Permission): StoredPermission {
+  // etcd has no empty key. A zero byte stands for both ends of the key space.
+  const bound = (key: Uint8Array): Uint8Array => (key.length === 0 ? Buffer.alloc(1) : key)
+  return {
+    access: read && write ? Access.ReadWrite : read ? Access.Read : Access.Write,
+    key: bound(from),
+    rangeEnd: Buffer.compare(keyAfter(from), to) === 0 ? NO_BYTES : bound(to),
+  }
+}
+
+function revisionKey(revision: number, sub = 0, isDeletion = false): Buffer {
+  const key = Buffer.allocUnsafe(REVISION_BYTES + Number(isDeletion))
+  key[key.writeBigUInt64BE(BigInt(revision))] = REVISION_SEPARATOR
+  key.writeBigUInt64BE(BigInt(sub), SUB_REVISION)
+  if (isDeletion) key[REVISION_BYTES] = TOMBSTONE
+  return key
+}
+
+function revisionIn(place: Buffer): number {
+  return Number(place.readBigUInt64BE())
+}
+
+/** A sort key that puts the changes of a key together, the oldest first. */
+function joinKey(key: Buffer, place: Buffer): Buffer {
+  const joined = Buffer.allocUnsafe(KEY_LENGTH_BYTES + key.length + place.length)
+  joined.set(key, joined.writeUInt32BE(key.length))
+  joined.set(place, KEY_LENGTH_BYTES + key.length)
+  return joined
+}
+
+function splitKey(joined: Buffer): [key: Buffer, place: Buffer] {
+  const end = KEY_LENGTH_BYTES + joined.readUInt32BE()
+  return [joined.subarray(KEY_LENGTH_BYTES, end), joined.subarray(end)]
+}
+
+function compareNames(a: string, b: string): number {
+  return Buffer.compare(Buffer.from(a), Buffer.from(b))
+}
+
+function uint64(value: number | bigint): Buffer {
+  const bytes = Buffer.allocUnsafe(8)
+  bytes.writeBigUInt64BE(BigInt(value))
+  return bytes
+}
