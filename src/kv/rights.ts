@@ -352,7 +352,7 @@ const PLAIN_NAME = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,127}$/
  * text. A space in front is for names that nobody can have. All nodes have to agree, and what Unicode knows of a character depends
  * on the version of Node: so these are listed.
  */
-const NAME = /^(?! )[^\0-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff]{1,128}$/
+export const NAME = /^(?! )[^\0-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff]{1,128}$/
 
 /** A change is refused. */
 class Problem extends Error {

@@ -88,9 +88,14 @@ export class StateHasher {
 
   /** The hash of all that was counted, for a store at this position. */
   hash(position: StorePosition): string {
-    const [presentHash, sessionsHash, leasesHash] = [this.#present, this.#sessions, this.#leases].map(
-      ({ value }) => value,
-    ) as [bigint, bigint, bigint]
-    return combinedHash({ presentHash, sessionsHash, leasesHash }, position)
+    return combinedHash(this.parts, position)
+  }
+
+  get parts(): PartHashes {
+    return {
+      presentHash: this.#present.value,
+      sessionsHash: this.#sessions.value,
+      leasesHash: this.#leases.value,
+    }
   }
 }

@@ -101,9 +101,11 @@ const HASH_BYTES = 32
 /**
  * Hashes a password with scrypt and a random salt. The result has one byte each for the cost (a power of two) and the block
  * size, then the salt, then the hash.
+ *
+ * @param seed at least 16 bytes to take the salt from instead
  */
-export async function hashPassword(password: string): Promise<Uint8Array> {
-  const salt = randomBytes(SALT_BYTES)
+export async function hashPassword(password: string, seed?: Uint8Array): Promise<Uint8Array> {
+  const salt = seed?.subarray(0, SALT_BYTES) ?? randomBytes(SALT_BYTES)
   const hash = await derived(password, salt, COST, BLOCK_SIZE)
   return Buffer.concat([Buffer.of(COST, BLOCK_SIZE), salt, hash])
 }

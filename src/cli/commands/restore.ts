@@ -1,10 +1,11 @@
 import { randomBytes } from 'node:crypto'
 import { rmdirSync, accessSync, constants, readdirSync } from 'node:fs'
+import type { FileHandle } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { Option, type Command } from 'commander'
 import type { Moment, Timeline } from '../../archive/reader/timeline.ts'
 import { systemClock } from '../../clock.ts'
-import type { Restored, Restoring } from '../../storage/backup/restoring.ts'
+import type { NewCluster } from '../../storage/backup/restoring.ts'
 import {
   addMomentOptions,
   chooseMoment,
@@ -15,7 +16,7 @@ import {
   openTimeline,
   reporting,
 } from '../archive-source.ts'
-import { counted, openBackupFile, summaryJson, summaryWords } from '../backup-file.ts'
+import { type BackupSource, counted, openBackupFile, summaryJson, summaryWords } from '../backup-file.ts'
 import {
   fileEntry,
   markUnfinished,
@@ -32,6 +33,7 @@ import { followed, syncPath } from '../files.ts'
 import { globalOptions } from '../global-options.ts'
 import { type Progress, showProgress } from '../progress.ts'
 import { interruptible } from '../signals.ts'
+import { readText } from '../text-input.ts'
 import { makePrivateDirectory } from '../../storage/private-directory.ts'
 
 interface RestoreFlags extends MomentFlags {
@@ -43,20 +45,28 @@ interface RestoreFlags extends MomentFlags {
   readonly members?: string[]
   readonly clusterName?: string
   readonly firstRevision?: number
+  readonly final?: boolean
+  readonly rootPassword?: string
 }
 
-/** A backup file, or a moment of an archive. */
+/** A backup file, a snapshot of etcd, or a moment of an archive. */
 interface Origin {
   /** In bytes; 0 if not known. */
   readonly size: number
-  read(progress: Progress): Pick<Restoring, 'name' | 'source' | 'changes'>
-  /** Describes what was restored, for people and for `--json`. */
-  words(restored: Restored): string
-  json(restored: Restored): object
+  restore(cluster: NewCluster, progress: Progress): Promise<Outcome>
+}
+
+interface Outcome {
+  /** The revision at which the new cluster begins. */
+  readonly revision: number
+  /** Describe what was restored, for people and for `--json`. */
+  readonly words: string
+  readonly json: object
+  readonly warning?: string | undefined
 }
 
 /** The nodes to restore, and how to finish. */
-interface Plan extends Pick<Restoring, 'members' | 'nodes'> {
+interface Plan extends Pick<NewCluster, 'members' | 'nodes'> {
   /** Called when all nodes are restored. */
   finish(clusterName: string): Promise<void>
   /** Removes everything that was created besides the nodes' data. */
@@ -72,7 +82,7 @@ export function addRestore(program: Command, invocation: Invocation): void {
     .description('make a new cluster from a backup or an archive: all nodes on this machine, or one node')
     .argument(
       '<file>',
-      'what `balsa backup` wrote (- is standard input), or an archive: s3://bucket/path or a folder',
+      'what `balsa backup` or `etcdctl snapshot save` wrote (- is standard input), or an archive: s3://bucket/path or a folder',
     )
     .addOption(
       new Option('--dir <dir>', 'a new or empty directory, for `balsa cluster start --dir`').argParser(
@@ -110,6 +120,17 @@ export function addRestore(program: Command, invocation: Invocation): void {
       'the revision at which the new cluster begins, the same for all nodes (default: far above those of the old one)',
     ).argParser(parseRevision),
   )
+  command
+    .addOption(
+      new Option(
+        '--final',
+        'etcd took no write after this snapshot: continue with its very next revision',
+      ).conflicts('firstRevision'),
+    )
+    .option(
+      '--root-password <password>',
+      'for a snapshot of etcd: the password of root, the same for all nodes; "-" reads it from standard input',
+    )
   addMomentOptions(command).addOption(
     new Option(
       '--moment <id>',
@@ -128,42 +149,107 @@ async function restore(
 ): Promise<void> {
   const { context } = invocation
   const { json } = globalOptions(command, context.env)
+  if (flags.rootPassword === '-' && ['-', '/dev/stdin'].includes(file))
+    throw new UsageError('the snapshot and the password cannot both come from standard input')
+  const rootPassword =
+    flags.rootPassword === '-' ? (await readText('-', context)).replace(/\r?\n$/, '') : flags.rootPassword
+  if (rootPassword === '') throw new UsageError('--root-password must not be empty')
   await interruptible(context.signals, async (signal) => {
-    const origin = await (isArchive(file) ? fromArchive : fromBackup)(file, flags, context, signal)
-    const plan = flags.node === undefined ? await planLocal(flags, context.self) : await planNode(flags)
-    const nameOf = (oldName: string) => flags.clusterName ?? newName(oldName)
-    const { clusterName, summary } = await fill(
-      plan,
-      origin,
-      { nameOf, firstRevision: flags.firstRevision, signal },
-      context,
-    )
-    const { revision } = summary
-    const nodes = plan.nodes.map(({ id }) => id)
-    const done = { clusterName, nodes, revision, ...origin.json(summary) }
-    const words =
-      `Restored ${origin.words(summary)},\nas the new cluster "${clusterName}", which continues at revision ${revision}. ` +
-      plan.advice
-    await write(context.stdout, `${json ? JSON.stringify(done) : words}\n`)
+    const restoreFrom = async (origin: Origin): Promise<void> => {
+      const plan = flags.node === undefined ? await planLocal(flags, context.self) : await planNode(flags)
+      const nameOf = (oldName: string) => flags.clusterName ?? newName(oldName)
+      const outcome = await fill(
+        plan,
+        origin,
+        { nameOf, firstRevision: flags.firstRevision, signal },
+        context,
+      )
+      const { clusterName, revision, warning } = outcome
+      const nodes = plan.nodes.map(({ id }) => id)
+      const done = { clusterName, nodes, revision, ...outcome.json }
+      const words =
+        `Restored ${outcome.words},\nas the new cluster "${clusterName}", which continues at revision ${revision}. ` +
+        plan.advice
+      await write(context.stdout, `${json ? JSON.stringify(done) : words}\n`)
+      if (warning !== undefined) await write(context.stderr, `balsa: ${warning}\n`)
+    }
+    if (isArchive(file)) return restoreFrom(await fromArchive(file, flags, context, signal))
+    const opened = await openBackupFile(file, context, signal)
+    const flag = (['at', 'revision', 'base', 'moment'] as const).find((flag) => flags[flag] !== undefined)
+    if (flag !== undefined)
+      throw new UsageError(`--${flag} needs an archive: ${opened.name} is a backup, which holds one moment`)
+    const { openSeekable, recognize } = await import('../etcd-snapshot-file.ts')
+    await using source = await recognize(opened)
+    if (!source.isEtcd) return await restoreFrom(fromBackup(source, flags))
+    await using handle = await openSeekable(source)
+    const etcd = { handle, name: source.name, isFinal: flags.final === true, rootPassword }
+    await restoreFrom(await fromEtcd(etcd, context, signal))
   })
 }
 
-async function fromBackup(
-  file: string,
-  flags: RestoreFlags,
+/** Loaded late, so that other commands start without LevelDB. */
+const restoring = () => import('../../storage/backup/restoring.ts')
+
+function fromBackup({ name, size, bytes }: BackupSource, flags: RestoreFlags): Origin {
+  refuseEtcdFlags(name, flags)
+  return {
+    size,
+    async restore(cluster, progress) {
+      const { restoreBackup } = await restoring()
+      const source = counted(bytes, (count) => progress.at(count))
+      const restored = await restoreBackup({ ...cluster, name, source })
+      return {
+        revision: restored.revision,
+        words: summaryWords(restored),
+        json: { backup: summaryJson(restored) },
+      }
+    },
+  }
+}
+
+interface EtcdFile {
+  readonly handle: FileHandle
+  readonly name: string
+  readonly isFinal: boolean
+  readonly rootPassword: string | undefined
+}
+
+async function fromEtcd(
+  { handle, name, isFinal, rootPassword }: EtcdFile,
   context: CliContext,
   signal: AbortSignal,
 ): Promise<Origin> {
-  const { name, size, bytes } = await openBackupFile(file, context, signal)
-  const flag = (['at', 'revision', 'base', 'moment'] as const).find((flag) => flags[flag] !== undefined)
-  if (flag !== undefined)
-    throw new UsageError(`--${flag} needs an archive: ${name} is a backup, which holds one moment`)
-  return {
-    size,
-    read: (progress) => ({ name, source: counted(bytes, (count) => progress.at(count)) }),
-    words: summaryWords,
-    json: (restored) => ({ backup: summaryJson(restored) }),
+  const { readEtcdSnapshot } = await import('../../storage/etcd-snapshot/reading.ts')
+  const { importRights } = await import('../../storage/etcd-snapshot/importing.ts')
+  const { describeSnapshot } = await import('../etcd-snapshot-file.ts')
+  const reportTo = (progress: Progress) => (bytes: number) => {
+    signal.throwIfAborted()
+    progress.at(bytes)
   }
+  using checking = showProgress(context.stderr, 'Checking', (await handle.stat()).size)
+  const snapshot = await readEtcdSnapshot(handle, name, reportTo(checking))
+  const rights = await importRights(snapshot, rootPassword)
+  return {
+    size: snapshot.bytes,
+    async restore(cluster, progress) {
+      const { restoreEtcdSnapshot } = await restoring()
+      const revision = await restoreEtcdSnapshot({
+        ...cluster,
+        snapshot,
+        rights,
+        isFinal,
+        report: reportTo(progress),
+      })
+      return { revision, ...describeSnapshot(snapshot, rights) }
+    },
+  }
+}
+
+function refuseEtcdFlags(name: string, { final, rootPassword }: RestoreFlags): void {
+  if (final === undefined && rootPassword === undefined) return
+  throw new UsageError(
+    `${final ? '--final' : '--root-password'} needs a file of \`etcdctl snapshot save\`, and ${name} is not one`,
+  )
 }
 
 async function fromArchive(
@@ -172,6 +258,7 @@ async function fromArchive(
   context: CliContext,
   signal: AbortSignal,
 ): Promise<Origin> {
+  refuseEtcdFlags(place, flags)
   const { materialOf } = await import('../../archive/reader/rebuilding.ts')
   const timeline = await openTimeline(place, context, signal)
   const moment =
@@ -186,9 +273,16 @@ async function fromArchive(
   }
   return {
     size: 0,
-    read: (progress) => materialOf(timeline.archive, moment, reporting(progress, signal)),
-    words: ({ head }) => `cluster "${head.clusterName}" at ${words}`,
-    json: () => ({ archive: momentJson(timeline, moment, flags) }),
+    async restore(cluster, progress) {
+      const { restoreBackup } = await restoring()
+      const material = materialOf(timeline.archive, moment, reporting(progress, signal))
+      const { revision, head } = await restoreBackup({ ...cluster, ...material })
+      return {
+        revision,
+        words: `cluster "${head.clusterName}" at ${words}`,
+        json: { archive: momentJson(timeline, moment, flags) },
+      }
+    },
   }
 }
 
@@ -208,24 +302,24 @@ function momentOf(id: string, { catalog, archive }: Timeline): Moment {
 async function fill(
   plan: Plan,
   origin: Origin,
-  options: Pick<Restoring, 'nameOf' | 'firstRevision' | 'signal'>,
+  options: Pick<NewCluster, 'nameOf' | 'firstRevision' | 'signal'>,
   { stderr }: CliContext,
-): Promise<{ clusterName: string; summary: Restored }> {
-  const { discardRestored, restoreBackup } = await import('../../storage/backup/restoring.ts')
+): Promise<Outcome & { clusterName: string }> {
+  const { discardRestored } = await restoring()
   const begun: string[] = []
   try {
     using progress = showProgress(stderr, 'Restoring', origin.size)
     let clusterName = ''
-    const summary = await restoreBackup({
+    const cluster: NewCluster = {
       ...{ members: plan.members, nodes: plan.nodes, signal: options.signal },
       nameOf: (oldName) => (clusterName = options.nameOf(oldName)),
       firstRevision: options.firstRevision,
-      ...origin.read(progress),
       clock: systemClock({ keepAlive: true }),
       began: (directory) => begun.push(directory),
-    })
+    }
+    const outcome = await origin.restore(cluster, progress)
     await plan.finish(clusterName)
-    return { clusterName, summary }
+    return { ...outcome, clusterName }
   } catch (error) {
     for (const directory of begun) await discardRestored(directory)
     plan.abandon()

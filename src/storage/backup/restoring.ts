@@ -2,10 +2,13 @@ import { cp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Clock } from '../../clock.ts'
 import { ConfigurationError, WrongDirectoryError } from '../../errors.ts'
+import type { Rights } from '../../kv/rights.ts'
 import type { LogPosition, NodeId } from '../../raft/types.ts'
 import { FIRST_STATE, LOG, LOG_OPTIONS } from '../data-directory.ts'
 import { writeFailure } from '../disk-failure.ts'
 import type { Disk } from '../disk.ts'
+import { importSnapshot } from '../etcd-snapshot/importing.ts'
+import type { EtcdSnapshot, Report } from '../etcd-snapshot/reading.ts'
 import {
   clusterIdOf,
   drawIncarnation,
@@ -14,7 +17,7 @@ import {
   writeIdentity,
   writeUnfinished,
 } from '../identity.ts'
-import { inheritState, MAX_FIRST_REVISION, revisionOfNow } from '../state/inherited-state.ts'
+import { type Beginning, inheritState, MAX_FIRST_REVISION, revisionOfNow } from '../state/inherited-state.ts'
 import { LevelLogStore } from '../log/level-log-store.ts'
 import { LevelStateStore } from '../state/level-state-store.ts'
 import { Mark, MARK_FILE } from '../log/mark.ts'
@@ -34,13 +37,17 @@ export interface Restored extends BackupSummary {
   readonly revision: number
 }
 
-export interface Restoring {
+export interface Restoring extends NewCluster {
   /** The bytes of the backup, from the beginning. */
   readonly source: AsyncIterable<Uint8Array>
   /** The name of the backup, for messages. */
   readonly name: string
   /** Applied on top of the backup. */
   readonly changes?: LaterChanges | undefined
+}
+
+/** The cluster that a restore makes. */
+export interface NewCluster {
   readonly clock: Clock
   /** Returns the new cluster's name. With the same members, it must differ from the old one: see `clusterIdOf`. */
   readonly nameOf: (oldName: string) => string
@@ -69,14 +76,9 @@ export interface Restoring {
  * directories stay after an error: see `discardRestored`.
  */
 export async function restoreBackup(restoring: Restoring): Promise<Restored> {
-  const { source, name, changes, clock, nameOf, members, nodes, signal } = restoring
-  const disks: { readonly id: NodeId; readonly disk: NodeDisk }[] = []
-  for (const { id, directory } of nodes) disks.push({ id, disk: await emptyDisk(directory) })
-  for (const { disk } of disks) {
-    restoring.began?.(disk.path)
-    await writeUnfinished(disk)
-  }
-  const [first, ...others] = disks.map(({ disk }) => disk) as [NodeDisk, ...NodeDisk[]]
+  const { source, name, changes, clock, nameOf, members } = restoring
+  const disks = await beginNodes(restoring)
+  const [first] = disks
   const store = new LevelStateStore({ disk: first, name: FIRST_STATE, clock, createIfMissing: true })
   await store.open()
   const destination = { store, sync: async () => {}, remove: () => first.removeDatabase(FIRST_STATE) }
@@ -97,18 +99,72 @@ export async function restoreBackup(restoring: Restoring): Promise<Restored> {
     await closing(state, () => replayChanges(state, changes))
   }
   const clusterId = Buffer.from(summary.head.clusterId, 'hex')
-  const { firstRevision = nodes.length === members.length ? revisionOfNow() : undefined } = restoring
-  const { boundary, revision } = await inheritState(first, FIRST_STATE, clock, { clusterId, firstRevision })
+  const { boundary, revision } = await inherit(restoring, first, clusterId)
+  await finishNodes(restoring, disks, clusterName, boundary)
+  return { ...summary, revision }
+}
+
+export interface EtcdRestoring extends NewCluster {
+  readonly snapshot: EtcdSnapshot
+  readonly rights: Rights
+  /** True if etcd took no write after the snapshot, so that revisions go on without a gap. */
+  readonly isFinal: boolean
+  readonly report: Report
+}
+
+/** Like `restoreBackup`, from a snapshot of etcd. Returns the revision at which the new cluster begins. */
+export async function restoreEtcdSnapshot(restoring: EtcdRestoring): Promise<number> {
+  const { snapshot, rights, isFinal, report, clock, firstRevision } = restoring
+  if (firstRevision !== undefined) assertPossible(firstRevision, snapshot.revision)
+  const disks = await beginNodes(restoring)
+  const [first] = disks
+  const store = new LevelStateStore({ disk: first, name: FIRST_STATE, clock, createIfMissing: true })
+  await store.open()
+  const applied = await closing(store, () => importSnapshot(snapshot, rights, store, report))
+  await first.syncDatabase(FIRST_STATE)
+  // A snapshot does not name its cluster, so its hash stands in for the id.
+  const { boundary, revision } = isFinal
+    ? { boundary: applied, revision: snapshot.revision }
+    : await inherit(restoring, first, snapshot.sha256.subarray(0, 16))
+  await finishNodes(restoring, disks, restoring.nameOf('etcd'), boundary)
+  return revision
+}
+
+/** The directories of `NewCluster.nodes`. The state is built in the first. */
+type Disks = [NodeDisk, ...NodeDisk[]]
+
+async function beginNodes({ nodes, began }: NewCluster): Promise<Disks> {
+  const disks: NodeDisk[] = []
+  for (const { directory } of nodes) disks.push(await emptyDisk(directory))
+  for (const disk of disks) {
+    began?.(disk.path)
+    await writeUnfinished(disk)
+  }
+  return disks as Disks
+}
+
+function inherit(cluster: NewCluster, disk: NodeDisk, clusterId: Uint8Array): Promise<Beginning> {
+  const { nodes, members, clock } = cluster
+  const { firstRevision = nodes.length === members.length ? revisionOfNow() : undefined } = cluster
+  return inheritState(disk, FIRST_STATE, clock, { clusterId, firstRevision })
+}
+
+async function finishNodes(
+  { nodes, members, signal }: NewCluster,
+  disks: Disks,
+  clusterName: string,
+  boundary: LogPosition,
+): Promise<void> {
+  const [first, ...others] = disks
   for (const disk of others) {
     signal?.throwIfAborted()
     await duplicateState(first, disk)
   }
-  for (const { disk } of disks) await makeLog(disk, boundary)
+  for (const disk of disks) await makeLog(disk, boundary)
   signal?.throwIfAborted()
-  for (const { id, disk } of disks) {
-    await writeIdentity(disk, newIdentity({ nodeId: id, clusterName, members }, drawIncarnation()))
+  for (const [i, { id }] of nodes.entries()) {
+    await writeIdentity(disks[i]!, newIdentity({ nodeId: id, clusterName, members }, drawIncarnation()))
   }
-  return { ...summary, revision }
 }
 
 /** The state of an old backup, while one of today's format is made of it. */

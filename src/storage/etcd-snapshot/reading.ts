@@ -1,0 +1,197 @@
+import { createHash } from 'node:crypto'
+import type { FileHandle } from 'node:fs/promises'
+import { setImmediate } from 'node:timers/promises'
+import { DamagedDataError } from '../../errors.ts'
+import { MAX_FIRST_REVISION } from '../../kv/history/lineage.ts'
+import type { ChangeNumbers } from '../../kv/rows/change.ts'
+import { WireError } from '../../wire/protobuf.ts'
+import { keyString } from '../../wire/transaction.ts'
+import { type BoltEntry, BoltReader, MalformedError } from './bolt-reader.ts'
+import {
+  HASH_BYTES,
+  REVISION_BYTES,
+  REVISION_SEPARATOR,
+  storedKey,
+  type StoredLease,
+  storedLease,
+  type StoredRole,
+  storedRole,
+  type StoredUser,
+  storedUser,
+  TOMBSTONE,
+} from './format.ts'
+
+/** A snapshot of etcd that has been checked from end to end. */
+export interface EtcdSnapshot extends History {
+  /** For messages. */
+  readonly name: string
+  readonly sha256: Buffer
+  readonly compactedRevision: number
+  readonly leases: readonly StoredLease[]
+  readonly users: readonly StoredUser[]
+  readonly roles: readonly StoredRole[]
+  readonly authEnabled: boolean
+  readonly authRevision: number
+  /** Reads the changes again, the oldest first. The file must still be open. */
+  changes(): Iterable<EtcdChange>
+}
+
+interface History {
+  readonly revision: number
+  /** The end of the last run of revisions without changes, as a restore leaves it; 0 if there is none. */
+  readonly sparseUpTo: number
+  /** For each key that exists, the place of its newest change among all changes. Ascending. */
+  readonly present: Float64Array
+  /** The size of all keys and values. */
+  readonly bytes: number
+}
+
+export interface EtcdChange extends ChangeNumbers {
+  readonly key: Uint8Array
+  /** Undefined if the key was deleted. */
+  readonly value: Uint8Array | undefined
+}
+
+/** Called now and then with the number of bytes done. It may throw to stop the work. */
+export type Report = (bytes: number) => void
+
+/** Progress is reported, and signals get a turn, after this many bytes. */
+const TURN_BYTES = 1024 * 1024
+
+/** Every page size is a multiple of this, so the size of a file tells whether a hash follows its pages. */
+const SECTOR = 512
+
+/**
+ * Checks a file of `etcdctl snapshot save`. Keeps the names of its keys in memory meanwhile, but neither values nor history.
+ * Throws DamagedDataError.
+ */
+export async function readEtcdSnapshot(
+  file: FileHandle,
+  name: string,
+  report: Report,
+): Promise<EtcdSnapshot> {
+  try {
+    const { size } = await file.stat()
+    // Each of the two passes counts as half of the file.
+    const sha256 = await checkedHash(file, size, (bytes) => report(bytes / 2))
+    const bolt = new BoltReader(file.fd, size - HASH_BYTES)
+    if (!bolt.has('key') || !bolt.has('meta'))
+      throw new MalformedError('it is the database of another program')
+    // etcd finishes an interrupted compaction when it starts.
+    const compactedRevision = Math.max(
+      numberIn(bolt.get('meta', 'scheduledCompactRev')),
+      numberIn(bolt.get('meta', 'finishedCompactRev')),
+    )
+    return {
+      ...(await checkedHistory(bolt, compactedRevision, (bytes) => report((size + bytes) / 2))),
+      name,
+      sha256,
+      compactedRevision,
+      leases: Array.from(bolt.entries('lease'), leaseOf),
+      users: Array.from(bolt.entries('authUsers'), ({ value }) => storedUser.decode(value)),
+      roles: Array.from(bolt.entries('authRoles'), ({ value }) => storedRole.decode(value)),
+      authEnabled: bolt.get('auth', 'authEnabled')?.[0] === 1,
+      authRevision: numberIn(bolt.get('auth', 'authRevision')),
+      *changes() {
+        for (const entry of bolt.entries('key')) {
+          const change = changeOf(entry)
+          if (change !== undefined) yield change
+        }
+      },
+    }
+  } catch (error) {
+    if (!(error instanceof MalformedError || error instanceof WireError)) throw error
+    throw new DamagedDataError(
+      `${name} is not a usable snapshot of etcd: ${error.message}. Nothing was restored; make another with \`etcdctl snapshot save\`.`,
+      { cause: error },
+    )
+  }
+}
+
+async function checkedHash(file: FileHandle, size: number, report: Report): Promise<Buffer> {
+  if (size % SECTOR !== HASH_BYTES)
+    throw new MalformedError(
+      'it does not end with a SHA-256, so it was cut off or copied from a data directory',
+    )
+  const end = size - HASH_BYTES
+  const hash = createHash('sha256')
+  const piece = Buffer.allocUnsafe(TURN_BYTES)
+  for (let at = 0; at < end;) {
+    const { bytesRead } = await file.read(piece, 0, Math.min(piece.length, end - at), at)
+    if (bytesRead === 0) throw new MalformedError('it ends too early')
+    hash.update(piece.subarray(0, bytesRead))
+    report((at += bytesRead))
+  }
+  const { buffer } = await file.read(Buffer.alloc(HASH_BYTES), 0, HASH_BYTES, end)
+  if (!hash.digest().equals(buffer)) throw new MalformedError('its SHA-256 is wrong')
+  return buffer
+}
+
+async function checkedHistory(bolt: BoltReader, compactedRevision: number, report: Report): Promise<History> {
+  const newest = new Map<string, number>()
+  const changed = new Set<string>()
+  let revision = Math.max(1, compactedRevision)
+  let [sparseUpTo, place, bytes, reported] = [0, 0, 0, 0]
+  for (const entry of bolt.entries('key')) {
+    const change = changeOf(entry)
+    const next = change?.revision ?? numberIn(entry.key)
+    if (next > revision) {
+      if (next > revision + 1 || change === undefined) sparseUpTo = next
+      revision = next
+      changed.clear()
+    }
+    if (change === undefined) continue
+    const key = keyString(change.key)
+    if (next > compactedRevision) {
+      if (changed.has(key))
+        throw new MalformedError(
+          `revision ${next} changes a key twice, so run \`etcdctl compact ${next}\` first`,
+        )
+      changed.add(key)
+    }
+    if (change.value === undefined) newest.delete(key)
+    else newest.set(key, place)
+    place++
+    bytes += key.length + (change.value?.length ?? 0)
+    if (bytes - reported < TURN_BYTES) continue
+    report((reported = bytes))
+    await setImmediate()
+  }
+  return { revision, sparseUpTo, bytes, present: Float64Array.from(newest.values()).sort() }
+}
+
+/** Returns undefined for the empty entry with which `etcdutl snapshot restore --bump-revision` raises the revision. */
+function changeOf(entry: BoltEntry): EtcdChange | undefined {
+  const isDeletion = entry.key[REVISION_BYTES] === TOMBSTONE
+  if (entry.key.length !== REVISION_BYTES + Number(isDeletion) || entry.key[8] !== REVISION_SEPARATOR)
+    throw new MalformedError('a change has no revision')
+  if (entry.value.length === 0) return undefined
+  const revision = numberIn(entry.key)
+  const { key, value, createRevision, modRevision, version, lease } = storedKey.decode(entry.value)
+  const fits = modRevision === revision && createRevision > 0 && createRevision <= revision && version > 0
+  if (key.length === 0 || revision === 0 || !(isDeletion || fits))
+    throw new MalformedError(`a change of revision ${revision} is invalid`)
+  return isDeletion
+    ? { key, value: undefined, revision, createRevision: 0, version: 0, lease: 0n }
+    : { key, value, revision, createRevision, version, lease }
+}
+
+function leaseOf({ key, value }: BoltEntry): StoredLease {
+  const lease = storedLease.decode(value)
+  if (
+    lease.id === 0n ||
+    key.length !== 8 ||
+    key.readBigUInt64BE() !== lease.id ||
+    !Number.isSafeInteger(lease.ttlSeconds * 1000)
+  )
+    throw new MalformedError('a lease is invalid')
+  return lease
+}
+
+/** Reads the revision at the start of a key or a value; 0 if the entry is missing. */
+function numberIn(bytes: Buffer | undefined): number {
+  if (bytes === undefined) return 0
+  const number = bytes.length < 8 ? Infinity : Number(bytes.readBigUInt64BE())
+  if (number > MAX_FIRST_REVISION) throw new MalformedError('a revision is out of range')
+  return number
+}
