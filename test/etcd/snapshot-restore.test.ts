@@ -1,0 +1,141 @@
+import assert from 'node:assert/strict'
+import { createHash } from 'node:crypto'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, it } from 'node:test'
+import { gunzipSync } from 'node:zlib'
+import { systemClock } from '../../src/clock.ts'
+import { KvStateMachine } from '../../src/kv/state-machine.ts'
+import { FIRST_STATE } from '../../src/storage/data-directory.ts'
+import { NodeDisk } from '../../src/storage/node-disk.ts'
+import { LevelStateStore } from '../../src/storage/state/level-state-store.ts'
+import { balsa, balsaIn, realWorld } from '../cli/support/balsa.ts'
+import { startLiveNode } from '../support/live-cluster.ts'
+import { temporaryFolder } from '../support/temporary-folder.ts'
+import { until } from '../support/until.ts'
+import { byGrpc, withToken } from './support/etcd-client.ts'
+
+const b = (text: string): string => Buffer.from(text).toString('base64')
+const PASSWORD = ['--root-password', 'new']
+
+function recorded(version: string): Buffer {
+  return gunzipSync(readFileSync(new URL(`../recorded/etcd/${version}.db.gz`, import.meta.url)))
+}
+
+/** Replaces bytes everywhere in a snapshot, and gives it the right hash again. */
+function altered(from: string, to: string): Buffer {
+  const pages = Buffer.from(
+    recorded('3.7').subarray(0, -32).toString('latin1').replaceAll(from, to),
+    'latin1',
+  )
+  return Buffer.concat([pages, createHash('sha256').update(pages).digest()])
+}
+
+function saved(bytes: Uint8Array): string {
+  const file = join(temporaryFolder(), 'snapshot.db')
+  writeFileSync(file, bytes)
+  return file
+}
+
+function member(id: string, members: string, data: string): string[] {
+  return ['--node', id, '--members', members, '--data', data, '--cluster-name', 'moved']
+}
+
+async function stateIn(data: string) {
+  const disk = await NodeDisk.open(data)
+  const store = new LevelStateStore({
+    disk,
+    name: FIRST_STATE,
+    clock: systemClock({ keepAlive: true }),
+    createIfMissing: false,
+  })
+  await store.open()
+  try {
+    const machine = await KvStateMachine.restore(store)
+    return { hash: machine.stateHash(), applied: machine.applied, revision: machine.revision }
+  } finally {
+    await store.close()
+  }
+}
+
+describe('restoring a snapshot of etcd', () => {
+  for (const version of ['3.4', '3.7']) {
+    it(`keeps the history, leases and rights of etcd ${version}, and goes on at the next revision`, async () => {
+      const data = temporaryFolder()
+      const flags = ['--final', '--root-password', '-', ...member('n1', 'n1', data)]
+      const { text, errors } = await balsaIn(
+        realWorld({ stdin: 'new\n' }),
+        'restore',
+        saved(recorded(version)),
+        ...flags,
+      )
+      assert.match(text, /etcd at revision 9: 103 keys, 1 lease, 2 users, 1 role,/, errors)
+      assert.match(errors, /balsa user password .* for "ann"\n$/)
+
+      await using node = await startLiveNode({ data, clusterName: 'moved' })
+      using anybody = byGrpc(node.clientAddress)
+      const logIn = async (name: string, password: string) =>
+        ((await anybody('Auth.Authenticate', { name, password })) as { token?: string }).token
+      let token: string | undefined
+      await until('a login', async () => (token = await logIn('root', 'new')) !== undefined)
+      assert.equal(await logIn('ann', ''), undefined)
+      assert.ok('code' in (await anybody('KV.Range', { key: b('a') })))
+
+      using root = withToken(node.clientAddress, token!)
+      const ask = async (method: string, request: object) =>
+        (await root(method, request)) as Record<string, Record<string, string>[] | undefined>
+      const get = async (key: string, revision = 0) =>
+        (await ask('KV.Range', { key: b(key), revision })).kvs?.[0]
+      assert.deepEqual(await get('a', 4), {
+        key: b('a'),
+        value: b('2'),
+        create_revision: '2',
+        mod_revision: '3',
+        version: '2',
+      })
+      assert.equal((await get('gone', 5))?.value, b('x'))
+      assert.equal(await get('gone'), undefined)
+      assert.equal((await get('large'))?.value, b('0'.repeat(20_000)))
+      const lease = await ask('Lease.LeaseTimeToLive', { ID: (await get('leased'))?.lease, keys: true })
+      assert.deepEqual([lease.grantedTTL, lease.keys], ['3600', [b('leased')]])
+      const { perm } = await ask('Auth.RoleGet', { role: 'reader' })
+      assert.deepEqual(
+        perm?.map(({ permType = 'READ', key, range_end }) => [permType, key, range_end]),
+        [['READ', b('many/'), b('many0')]],
+      )
+      await ask('KV.Put', { key: b('a') })
+      assert.equal((await get('a'))?.mod_revision, '10')
+    })
+  }
+
+  it('gives members the same state, from a file or a pipe, far above the old revisions', async () => {
+    const [one, other] = [temporaryFolder(), temporaryFolder()]
+    const stdin = recorded('3.7')
+    await balsa('restore', saved(stdin), ...PASSWORD, ...member('n1', 'n1,n2', one))
+    await balsaIn(realWorld({ stdin }), 'restore', '-', ...PASSWORD, ...member('n2', 'n1,n2', other))
+    const state = await stateIn(one)
+    assert.equal(state.revision, 9 + 2 ** 40)
+    assert.deepEqual(await stateIn(other), state)
+  })
+
+  const whole = recorded('3.7')
+  for (const [what, bytes, flags, exitCode, message] of [
+    ['a cut file', whole.subarray(0, 16_384), PASSWORD, 4, /cut off/],
+    ['changed bytes', Buffer.from(whole).fill(7, 9000, 9004), PASSWORD, 4, /SHA-256 is wrong/],
+    ["another program's database", altered('meta', 'mete'), PASSWORD, 4, /another program/],
+    ['a tree out of order', altered('lease', 'zease'), PASSWORD, 4, /out of order/],
+    ['a damaged record', altered('\x06leased', '\x7fleased'), PASSWORD, 4, /not a usable snapshot/],
+    ['an invisible name', altered('ann', 'a\x1bn'), PASSWORD, 2, /user or role "a\\u001bn"/],
+    ['to lock root out', whole, [], 2, /--root-password/],
+    ['--final for other files', Buffer.from('balsa backup 2\n'), ['--final'], 2, /--final needs/],
+  ] as const) {
+    it(`refuses ${what}, and writes nothing`, async () => {
+      const [file, dir] = [saved(bytes), join(temporaryFolder(), 'new')]
+      const refusal = await balsa('restore', file, '--dir', dir, ...flags)
+      assert.match(refusal.errors, message)
+      assert.ok(refusal.errors.includes(file))
+      assert.equal(refusal.exitCode, exitCode)
+      assert.ok(!existsSync(dir))
+    })
+  }
+})
