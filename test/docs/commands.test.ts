@@ -45,7 +45,9 @@ describe('the commands in the documentation', () => {
 
   it('are commands of balsa', async () => {
     const isKnown = await knownToBalsa()
-    const named = after('balsa', code)
+    // The first line of a file, such as `balsa changes 1`, is no command.
+    const commands = code.filter((text) => !/^balsa (backup|changes) \d+$/.test(text))
+    const named = after('balsa', commands)
     assert.ok(named.length > 50)
     assert.deepEqual(
       named.filter((name) => !isKnown(name)),
