@@ -1,6 +1,5 @@
 import { tmpdir } from 'node:os'
 import type { BackupStream } from '../client/backup.ts'
-import { decodeMeta } from '../kv/layout.ts'
 import { type BackupSummary, readBackup, writeBackup } from '../storage/backup/content.ts'
 import { BACKUP_WITH_PACKS } from '../storage/backup/format.ts'
 import { EtcdSnapshotWriter } from '../storage/etcd-snapshot/writer.ts'
@@ -67,7 +66,7 @@ async function convert(
   await using writer = new EtcdSnapshotWriter({ directory, reserveBytes: 0, signal, disableAuth })
   const summary = await fill(writer)
   for await (const piece of writer.pieces()) await target.write(piece)
-  if (decodeMeta(summary.meta.encoded).rights.enabled && !disableAuth) {
+  if (writer.authEnabled) {
     await write(
       context.stderr,
       "Access control is on, and etcd cannot check Balsa's passwords. Set them again there with a client certificate " +

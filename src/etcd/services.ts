@@ -6,7 +6,7 @@ import type { MemberStatus } from '../wire/members.ts'
 import { Writer } from '../wire/protobuf.ts'
 import { authAnswers } from './admin/auth.ts'
 import { clusterAnswers } from './admin/cluster.ts'
-import { snapshotResponder, type SnapshotSpace } from './admin/snapshot.ts'
+import { snapshotResponder, type WriteSnapshot } from './admin/snapshot.ts'
 import { electionAnswers, observeHandler } from './coordination/election.ts'
 import { kvAnswers } from './kv/kv.ts'
 import { keepAliveHandler, leaseAnswers } from './lease.ts'
@@ -23,7 +23,7 @@ import { etcdNews, WatchStream } from './watch.ts'
 export interface EtcdServicesParts extends Omit<EtcdNodeParts, 'store' | 'callers'> {
   readonly ways: Ways
   readonly callers: Callers
-  readonly snapshotSpace: SnapshotSpace
+  readonly writeSnapshot: WriteSnapshot
   /** True if the port for clients has TLS, and that for nodes. */
   readonly tls: { readonly clients: boolean; readonly nodes: boolean }
 }
@@ -42,7 +42,7 @@ export function etcdServices({
   ways,
   callers,
   tls,
-  snapshotSpace,
+  writeSnapshot,
   ...parts
 }: EtcdServicesParts): EtcdServices {
   const protos = loadEtcdProtos()
@@ -99,7 +99,7 @@ export function etcdServices({
           streamRange(node, request, caller, (response) => send(wrapped(response))),
         )(stream),
     ],
-    [snapshot, responsesHandler(snapshot, snapshotResponder(node, snapshot, snapshotSpace))],
+    [snapshot, responsesHandler(snapshot, snapshotResponder(node, snapshot, writeSnapshot))],
   ]
   return {
     ...{ protos, node },

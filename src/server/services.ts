@@ -126,8 +126,12 @@ export function addServices(parts: ServicesParts): {
   const etcd = etcdServices({
     ...{ id, clusterId, ways, atLeader, callers, replica, clock: systemClock() },
     maxRequestBytes: config.maxValueBytes,
-    // A snapshot fails well before writes would be refused.
-    snapshotSpace: { directory: config.dataDir, reserveBytes: 2 * config.minFreeBytes },
+    async writeSnapshot(leastRevision, signal) {
+      const { EtcdSnapshotWriter } = await import('../storage/etcd-snapshot/writer.ts')
+      // A snapshot fails well before writes would be refused.
+      const options = { directory: config.dataDir, reserveBytes: 2 * config.minFreeBytes, signal }
+      return EtcdSnapshotWriter.from(await replica.snapshot(leastRevision), options)
+    },
     tls: { clients: certificates.clients !== undefined, nodes: certificates.nodes !== undefined },
   })
   clients.answerCalls(etcd.unary)

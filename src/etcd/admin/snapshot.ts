@@ -3,23 +3,27 @@ import { ADMINISTRATION } from '../../kv/rights.ts'
 import { status } from '../../rpc/status.ts'
 import { ANYTHING, MOST_BACKUPS, STALL_MS } from '../../services/backup-service.ts'
 import type { Caller } from '../../services/routed-request.ts'
-import type { ScratchOptions } from '../../storage/etcd-snapshot/scratch.ts'
-import type { EtcdSnapshotWriter } from '../../storage/etcd-snapshot/writer.ts'
-import { StateBuilder } from '../../storage/snapshot/builder.ts'
 import type { Send } from '../calls.ts'
 import { EtcdError, errors } from '../errors.ts'
 import type { Method } from '../messages.ts'
 import type { EtcdNode } from '../node.ts'
 import { ETCD_CLUSTER_VERSION } from './maintenance.ts'
 
-/** The place for the temporary files of snapshots. */
-export type SnapshotSpace = Omit<ScratchOptions, 'signal'>
+/** Writes a temporary file for etcd, of this node's state at `leastRevision` or later. */
+export type WriteSnapshot = (leastRevision: number, signal: AbortSignal) => Promise<SnapshotFile>
+
+interface SnapshotFile extends AsyncDisposable {
+  readonly revision: number
+  /** The size without the hash, which is the last piece. */
+  readonly databaseBytes: number
+  pieces(): AsyncIterable<Uint8Array>
+}
 
 /** `Maintenance.Snapshot`: streams this node's state as a file that `etcdutl snapshot restore` takes. */
 export function snapshotResponder(
   node: EtcdNode,
   method: Method,
-  space: SnapshotSpace,
+  write: WriteSnapshot,
 ): (request: object, caller: Caller, send: Send) => Promise<void> {
   let running = 0
   return async (_request, caller, send) => {
@@ -29,13 +33,12 @@ export function snapshotResponder(
     if (running >= MOST_BACKUPS) throw errors.tooManyRequests
     running++
     try {
-      const { EtcdSnapshotWriter } = await import('../../storage/etcd-snapshot/writer.ts')
-      await using writer = new EtcdSnapshotWriter({ ...space, signal: gone.signal })
       // A caller has one listener, which the read must not replace.
       const whenCancelled = (run: () => void): void => gone.signal.addEventListener('abort', run)
-      const header = node.header(await copyState(node, { ...caller, whenCancelled }, writer))
-      let remaining = writer.databaseBytes
-      for await (const blob of writer.pieces()) {
+      await using file = await write(await currentRevision(node, { ...caller, whenCancelled }), gone.signal)
+      const header = node.header(file.revision)
+      let remaining = file.databaseBytes
+      for await (const blob of file.pieces()) {
         remaining = Math.max(0, remaining - blob.length)
         const response = { header, remaining_bytes: remaining, blob, version: ETCD_CLUSTER_VERSION }
         await unlessStalled(node, send(method.responseSerialize(response)))
@@ -53,24 +56,10 @@ export function snapshotResponder(
   }
 }
 
-/** Returns the revision of the copy. As in etcd, a node without a leader gives what it has: it may be the last one left. */
-async function copyState(
-  { replica, store }: EtcdNode,
-  caller: Caller,
-  writer: EtcdSnapshotWriter,
-): Promise<number> {
-  const { revision } =
-    replica.view().leader === undefined ? replica.machine : await store.read(ANYTHING, caller)
-  const snapshot = await replica.snapshot(revision)
-  const builder = new StateBuilder(snapshot.meta, writer.destination)
-  try {
-    writer.begin(snapshot.meta.encoded)
-    for await (const { bytes } of snapshot.chunks()) await builder.add(bytes)
-  } finally {
-    await snapshot.close()
-  }
-  await builder.finish()
-  return snapshot.meta.revision
+/** As in etcd, a node without a leader gives what it has: it may be the last one left. */
+async function currentRevision({ replica, store }: EtcdNode, caller: Caller): Promise<number> {
+  if (replica.view().leader === undefined) return replica.machine.revision
+  return (await store.read(ANYTHING, caller)).revision
 }
 
 /** Gives up on a client that stops reading, which would otherwise keep the temporary files forever. */

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { decodeMeta, META_KEY, type Meta, Prefix } from '../../kv/layout.ts'
+import { decodeMeta, EMPTY, META_KEY, type Meta, Prefix } from '../../kv/layout.ts'
 import { decodeLease } from '../../kv/leases.ts'
 import { ROOT } from '../../kv/rights.ts'
 import { entryOf, RowReader } from '../../kv/rows/change.ts'
@@ -7,7 +7,8 @@ import type { StateChange } from '../../kv/types.ts'
 import { NO_BYTES } from '../../wire/protobuf.ts'
 import { keyAfter } from '../../wire/range.ts'
 import type { Permission, RightsTable } from '../../wire/rights.ts'
-import { type Destination, nowhere } from '../snapshot/builder.ts'
+import { type Destination, nowhere, StateBuilder } from '../snapshot/builder.ts'
+import type { StateSnapshot } from '../snapshot/snapshot.ts'
 import { BoltWriter } from './bolt-writer.ts'
 import { type Entry, ExternalSort } from './external-sort.ts'
 import {
@@ -65,7 +66,7 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
   readonly #bolt: BoltWriter
   readonly #byKey: ExternalSort
   readonly #byRevision: ExternalSort
-  #compactedRevision = 0
+  #meta: Meta = EMPTY
   #changes = 0
 
   constructor({ disableAuth = false, ...scratch }: EtcdSnapshotOptions) {
@@ -76,9 +77,36 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
     this.#byRevision = new ExternalSort(this.#scratch)
   }
 
+  /** Writes the whole file from a store's snapshot, and closes the snapshot as soon as it is read. */
+  static async from(snapshot: StateSnapshot, options: EtcdSnapshotOptions): Promise<EtcdSnapshotWriter> {
+    const writer = new EtcdSnapshotWriter(options)
+    const builder = new StateBuilder(snapshot.meta, writer.destination)
+    const read = async (): Promise<void> => {
+      writer.begin(snapshot.meta.encoded)
+      for await (const { bytes } of snapshot.chunks()) await builder.add(bytes)
+    }
+    try {
+      await read().finally(() => snapshot.close())
+      await builder.finish()
+      return writer
+    } catch (error) {
+      await writer[Symbol.asyncDispose]()
+      throw error
+    }
+  }
+
   /** Takes the state's meta record ahead of its rows. */
   begin(meta: Uint8Array): void {
-    this.#compactedRevision = decodeMeta(meta).compactedRevision
+    this.#meta = decodeMeta(meta)
+  }
+
+  get revision(): number {
+    return this.#meta.revision
+  }
+
+  /** True if access control is on in the file. */
+  get authEnabled(): boolean {
+    return this.#meta.rights.enabled && !this.#disableAuth
   }
 
   /** The size of the finished file without its hash. */
@@ -110,7 +138,7 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
           uint64(id),
           storedLease.encode({ id, ttlSeconds: Math.ceil(ttlMs / 1000) }),
         )
-      } else if (Buffer.compare(key, META_KEY) === 0) await this.#finish(decodeMeta(record!))
+      } else if (Buffer.compare(key, META_KEY) === 0) await this.#finish()
     }
   }
 
@@ -121,12 +149,13 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
       const place = revisionKey(revision, this.#changes++, isDeletion)
       const entry = entryOf(change)
       const value = storedKey.encode(isDeletion ? { ...entry, modRevision: 0 } : entry)
-      if (revision > this.#compactedRevision) await this.#byRevision.add([place, value])
+      if (revision > this.#meta.compactedRevision) await this.#byRevision.add([place, value])
       else await this.#byKey.add([joinKey(key, place), value])
     }
   }
 
-  async #finish({ revision, compactedRevision, rights }: Meta): Promise<void> {
+  async #finish(): Promise<void> {
+    const { revision, compactedRevision, rights } = this.#meta
     // etcd can still watch the revision that it was compacted to. Balsa has dropped the changes that made it.
     const compacted = compactedRevision === 0 ? 0 : Math.min(compactedRevision + 1, revision)
     await this.#keepNewest(compacted)
@@ -179,9 +208,9 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
     return last
   }
 
-  async #putRights({ enabled, changes, users, roles }: RightsTable): Promise<void> {
+  async #putRights({ changes, users, roles }: RightsTable): Promise<void> {
     await this.#putNamed('auth', [
-      ['authEnabled', Buffer.of(Number(enabled && !this.#disableAuth))],
+      ['authEnabled', Buffer.of(Number(this.authEnabled))],
       ['authRevision', uint64(changes + 1)],
     ])
     await this.#putNamed(
