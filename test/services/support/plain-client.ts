@@ -3,6 +3,7 @@ import {
   loadPackageDefinition,
   type Client,
   type ClientDuplexStream,
+  type ClientReadableStream,
   Metadata,
   type ServiceClientConstructor,
 } from '@grpc/grpc-js'
@@ -54,6 +55,13 @@ export class PlainClient {
     stream.end()
     await new Promise((resolve, reject) => stream.on('end', resolve).on('error', reject))
     return answers
+  }
+
+  /** Sends one request, and collects the stream of its responses. */
+  responses(method: string, request: object): Promise<Record<string, unknown>[]> {
+    const ask = this.#client[method] as (request: object, metadata: Metadata) => ClientReadableStream<object>
+    const stream = ask.call(this.#client, request, this.#metadata)
+    return stream.toArray() as Promise<Record<string, unknown>[]>
   }
 
   close(): void {
