@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
-import { readdirSync, statSync, utimesSync, writeFileSync } from 'node:fs'
+import { closeSync, openSync, readdirSync, statSync, utimesSync, writeFileSync } from 'node:fs'
 import { createServer, type RequestListener } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
@@ -33,6 +34,29 @@ function refused(attempt: Promise<unknown>, code: string, message: RegExp): Prom
 describe('a folder as an object store', () => {
   for (const [name, check] of Object.entries(STORE_CONTRACT))
     it(name, async () => check(await openStore(join(temporaryFolder(), 'new'))))
+
+  it('leaves threads for other files while it hangs, however often it is opened', async () => {
+    const folder = temporaryFolder()
+    // Opening a pipe without a writer holds a thread, like a share that hangs.
+    execFileSync('mkfifo', [join(folder, 'pipe')])
+    const stuck = (await openStore(folder)).get('pipe')[Symbol.asyncIterator]()
+    const first = stuck.next()
+    for (let term = 0; term < 8; term++) {
+      const deposed = new AbortController()
+      const read = buffer((await openStore(folder, { signal: deposed.signal })).get('pipe'))
+      deposed.abort()
+      await assert.rejects(read, { name: 'AbortError' })
+    }
+    const later = (await openStore(folder)).folders()
+    await (await openStore(temporaryFolder())).put('elsewhere', [])
+
+    const writer = openSync(join(folder, 'pipe'), 'r+')
+    writeFileSync(writer, 'back')
+    assert.deepEqual((await first).value, Buffer.from('back'))
+    assert.deepEqual(await later, [])
+    closeSync(writer)
+    await stuck.return?.()
+  })
 
   it('is private, and removes what a crash left long ago', async () => {
     const store = await openStore(temporaryFolder())

@@ -1,9 +1,10 @@
 import { randomUUID } from 'node:crypto'
-import { createReadStream, type Dirent } from 'node:fs'
+import type { Dirent } from 'node:fs'
 import { mkdir, open, readdir, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join, posix, resolve } from 'node:path'
 import { InvalidArgumentError, PermissionDeniedError, UnavailableError } from '../../errors.ts'
 import { PRIVATE_FILE } from '../../storage/private-directory.ts'
+import { inTurn } from './file-calls.ts'
 import { MissingObjectError, type Content, type ObjectStore, type StoredObject } from './object-store.ts'
 
 /** Files are written in this subfolder, and moved up when they are complete. */
@@ -12,48 +13,73 @@ const UNFINISHED = '.unfinished'
 /** An unfinished file that has not grown for this long was left by a crash. */
 const ABANDONED_MS = 3_600_000
 
+const READ_BYTES = 256 * 1024
+
+/** A base is synced in steps of this size, because changes wait for each call. */
+const SYNC_BYTES = 16 * 1024 * 1024
+
 /** Objects as files that only their owner can read. It uses neither locks nor links, which network shares may lack. */
 export class FolderStore implements ObjectStore {
   readonly location: string
+  readonly #signal: AbortSignal | undefined
 
-  constructor(path: string) {
+  /** @param signal ends the wait for a folder that hangs */
+  constructor(path: string, signal?: AbortSignal) {
     this.location = resolve(path)
+    this.#signal = signal
   }
 
   async put(name: string, content: Content): Promise<void> {
     const path = join(this.location, name)
     const temporary = join(dirname(path), UNFINISHED, randomUUID())
-    await makeFolder(dirname(temporary)).catch(this.#fail)
-    const file = await open(temporary, 'wx', PRIVATE_FILE).catch(this.#fail)
+    await this.#call(() => makeFolder(dirname(temporary))).catch(this.#fail)
+    const file = await this.#call(() => open(temporary, 'wx', PRIVATE_FILE)).catch(this.#fail)
     try {
       // Only housekeeping: it must not keep a change out of the archive.
-      await removeAbandoned(temporary).catch(() => {})
-      for await (const piece of content) await file.writeFile(piece).catch(this.#fail)
-      await file.sync().catch(this.#fail)
-      await file.close().catch(this.#fail)
-      await rename(temporary, path).catch(this.#fail)
-      await syncFolder(dirname(path)).catch(this.#fail)
+      await this.#call(() => removeAbandoned(temporary)).catch(() => {})
+      let unsynced = 0
+      for await (const piece of content) {
+        await this.#call(() => file.writeFile(piece)).catch(this.#fail)
+        unsynced += piece.length
+        if (unsynced < SYNC_BYTES) continue
+        await this.#call(() => file.datasync()).catch(this.#fail)
+        unsynced = 0
+      }
+      await this.#call(async () => {
+        await file.sync()
+        await file.close()
+        await rename(temporary, path)
+        await syncFolder(dirname(path))
+      }).catch(this.#fail)
     } catch (error) {
-      await Promise.allSettled([file.close(), rm(temporary, { force: true })])
+      await this.#cleanUp(() => file.close().finally(() => rm(temporary, { force: true })))
       throw error
     }
   }
 
   async *get(name: string): AsyncGenerator<Uint8Array> {
-    try {
-      yield* createReadStream(join(this.location, name), { highWaterMark: 256 * 1024 })
-    } catch (error) {
+    const fail = (error: unknown): never => {
       if (isGone(error)) throw new MissingObjectError(this, name)
-      this.#fail(error)
+      return this.#fail(error)
+    }
+    const file = await this.#call(() => open(join(this.location, name))).catch(fail)
+    try {
+      const buffer = Buffer.allocUnsafe(READ_BYTES)
+      for (;;) {
+        const { bytesRead } = await this.#call(() => file.read({ buffer })).catch(fail)
+        if (bytesRead === 0) return
+        yield Buffer.from(buffer.subarray(0, bytesRead))
+      }
+    } finally {
+      await this.#cleanUp(() => file.close())
     }
   }
 
   async list(folder: string): Promise<StoredObject[]> {
     const objects: StoredObject[] = []
-    // One by one, so that a share that hangs does not take all the threads that the log needs, too.
     for (const entry of await this.#entries(folder)) {
       const name = posix.join(folder, entry.name)
-      const stats = await stat(join(this.location, name)).catch((error) =>
+      const stats = await this.#call(() => stat(join(this.location, name))).catch((error) =>
         isGone(error) ? undefined : this.#fail(error),
       )
       if (stats?.isFile()) objects.push({ name, bytes: stats.size })
@@ -67,16 +93,26 @@ export class FolderStore implements ObjectStore {
   }
 
   async delete(name: string): Promise<void> {
-    await rm(join(this.location, name), { force: true }).catch(this.#fail)
+    await this.#call(() => rm(join(this.location, name), { force: true })).catch(this.#fail)
   }
 
   #entries(folder: string): Promise<Dirent[]> {
-    return readdir(join(this.location, folder), { withFileTypes: true }).catch((error) =>
+    return this.#call(() => readdir(join(this.location, folder), { withFileTypes: true })).catch((error) =>
       hasCode(error, 'ENOENT') ? [] : this.#fail(error),
     )
   }
 
+  #call<T>(call: () => Promise<T>): Promise<T> {
+    return inTurn(this.location, call, this.#signal)
+  }
+
+  /** Makes a call even after the signal, and ignores its failure. */
+  #cleanUp(call: () => Promise<void>): Promise<void> {
+    return inTurn(this.location, call).catch(() => {})
+  }
+
   readonly #fail = (cause: unknown): never => {
+    this.#signal?.throwIfAborted()
     const problem = `The folder ${this.location} cannot be used (${(cause as Error).message}).`
     if (hasCode(cause, 'EACCES', 'EPERM', 'EROFS'))
       throw new PermissionDeniedError(`${problem} Give the user that runs Balsa access to it.`, { cause })

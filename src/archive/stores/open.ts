@@ -14,5 +14,5 @@ export async function openStore(location: string, options: S3Options = {}): Prom
     throw new InvalidArgumentError(
       'An archive is kept in a folder or at s3://BUCKET/PATH. Name one of these.',
     )
-  return new FolderStore(location)
+  return new FolderStore(location, options.signal)
 }
