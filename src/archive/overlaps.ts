@@ -43,15 +43,18 @@ export async function* revisionsIn(
 function united(copies: readonly RevisionRecord[][]): RevisionRecord[] {
   const candidates = copies.map((copy) => copy.filter(hasChanges)).filter((parts) => parts.length > 0)
   const parts = candidates.find(([first]) => first!.timeMs !== undefined) ?? candidates[0] ?? []
-  const others = new Map<string, RevisionRecord>()
+  const others = new Map<string, { readonly other: RevisionRecord; readonly timeMs: number }>()
+  let latestMs = 0
   for (const record of copies.flat()) {
-    const { leases, endedLeases, rights } = record
+    // A record without a time stays behind those that were written before it. Else older rights would replace it.
+    const { leases, endedLeases, rights, timeMs = latestMs } = record
+    latestMs = Math.max(latestMs, timeMs)
     if (hasChanges(record) && leases.length + endedLeases.length === 0 && rights === undefined) continue
     const other = withoutChanges(record)
-    others.set(identityOf(other), other)
+    others.set(identityOf(other), { other, timeMs })
   }
   if (others.size > 0) for (const part of parts) others.delete(identityOf(withoutChanges(part)))
-  return [...parts, ...[...others.values()].sort((a, b) => (a.timeMs ?? 0) - (b.timeMs ?? 0))]
+  return [...parts, ...[...others.values()].sort((a, b) => a.timeMs - b.timeMs).map(({ other }) => other)]
 }
 
 function hasChanges(record: RevisionRecord): boolean {

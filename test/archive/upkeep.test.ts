@@ -83,6 +83,15 @@ async function assertReads(
 }
 
 describe('the objects of an archive', () => {
+  it('keep the newest rights last, even if a crash has lost their time', async () => {
+    const archive = archiveIn()
+    const granted = { ...EMPTY_RECORD, revision: 1, timeMs: timeOf(1), rights: Buffer.from('granted') }
+    const revoked = { ...EMPTY_RECORD, revision: 1, rights: Buffer.from('revoked') }
+    await write(archive, 1, 1, [...history(1, 1), granted])
+    await write(archive, 2, 1, [granted, revoked])
+    await assertReads(archive, 1, 1, [granted, revoked])
+  })
+
   it('may overlap, and nothing that only one writer knew is lost', async () => {
     const archive = archiveIn()
     const ended = (revision: number): RevisionRecord => ({ ...EMPTY_RECORD, revision, endedLeases: [7n] })
