@@ -13,6 +13,9 @@ import { Rights } from './rights.ts'
 /** The time to live of a lease that had ended before it could be recorded. */
 const ENDED_LEASE_MS = 1000
 
+/** Replayed leases name no entry as their grant. Else a restored state would depend on how its records fell into entries. */
+const NO_INDEX = 0
+
 /** The longest key that a node can be set to accept. */
 const LONGEST_KEY = 1024 * 1024
 
@@ -43,7 +46,7 @@ export class Replay {
         this.#set({ archive: change.archive })
         return undefined
       case 'replay':
-        return yield* this.#replay(change.records, index)
+        return yield* this.#replay(change.records)
       case 'follow':
         return this.#follow(change)
       case 'copy':
@@ -53,7 +56,7 @@ export class Replay {
     }
   }
 
-  *#replay(records: readonly RevisionRecord[], index: number): LongWork<ErrorDetail | undefined> {
+  *#replay(records: readonly RevisionRecord[]): LongWork<ErrorDetail | undefined> {
     const { store, keys, leases, changesInTurn } = this.#parts
     const news = yield* this.#checked(records)
     if ('code' in news) return news
@@ -61,11 +64,11 @@ export class Replay {
     let count = 0
     for (const record of news) {
       revision = record.revision
-      for (const lease of record.leases) leases.adopt(lease, index)
+      for (const lease of record.leases) leases.adopt(lease, NO_INDEX)
       for (const change of record.changes) {
         if (++count % changesInTurn === 0) yield
         if (change.value === undefined) keys.delete(keys.find(change.key), revision)
-        else this.#put({ ...change, value: change.value }, revision, revision, index)
+        else this.#put({ ...change, value: change.value }, revision, revision, NO_INDEX)
       }
       for (const id of record.endedLeases) {
         const lease = leases.find(id)
