@@ -168,18 +168,6 @@ describe('a restore from an archive', () => {
     assert.deepEqual([after.modRevision, after.isLocked, after.leases], [6, false, []])
   })
 
-  it('gives the same leases however the changes fall into batches', async () => {
-    const leases = [{ id: 7n, ttlMs: 1000, isOwn: false }]
-    // A second writer repeats records, and so moves the end of a batch.
-    const repeated = Array.from({ length: 11_000 }, () => record(3, { changes: [] }))
-    const hashes = []
-    for (const between of [[], repeated]) {
-      const { location } = await archiveOf([2], [[record(3), ...between, record(4, { leases })]])
-      hashes.push((await restored(location)).hash)
-    }
-    assert.deepEqual(hashes[0], hashes[1])
-  })
-
   it('refuses moments that the archive does not have', async () => {
     const { location } = await archiveOf(
       [3, 8],

@@ -77,6 +77,19 @@ describe('a replay', () => {
     assert.equal(reasonOf(mirror(replica, FOLLOW)), 'INVALID_REQUEST')
   })
 
+  it('gives the same state however its records fall into entries', async () => {
+    const leases = [{ id: 7n, ttlMs: 1000, isOwn: false }]
+    const records = [{ ...recordOf(2, 'a', 7n), leases }, recordOf(3, 'b', 8n)]
+    const hashes = new Set<string>()
+    for (const cut of [0, 1, 2]) {
+      const replica = await Replica.create()
+      succeeded(replay(replica, ...records.slice(0, cut)))
+      succeeded(replay(replica, ...records.slice(cut)))
+      hashes.add(replica.machine.stateHash())
+    }
+    assert.equal(hashes.size, 1)
+  })
+
   it('is all that changes the keys of a standby, until it is promoted', async () => {
     const replica = await standby()
     succeeded(replay(replica, recordOf(5, 'a', 7n)))
