@@ -255,8 +255,9 @@ describe('balsa archive log and get', () => {
     const [place, dir] = [temporaryFolder(), temporaryFolder()]
     await using node = await startLiveNode()
     await allFeatures([node])
-    await using client = new BalsaClient({ endpoints: [node.clientAddress] })
-    const run = (...args: string[]) => succeed(...args, '--endpoints', node.clientAddress)
+    await using client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 30_000 })
+    const run = (...args: string[]) =>
+      succeed(...args, '--endpoints', node.clientAddress, '--time-out', '30s')
     await run('archive', 'start', place, '--archive-lag', '100ms')
     await until('the base', async () => Boolean((await client.status()).nodes[0]!.archive?.baseAtMs))
     // Too large for one page of entries.

@@ -109,9 +109,10 @@ async function withArchive(
 /** Asks the cluster for its folder. Waits for the changes made so far, because the mistake may be only a second old. */
 async function askForPlace({ client, options, invocation }: Call): Promise<string> {
   const { stderr } = invocation.context
-  const deadline = performance.now() + CATCH_UP_MS
+  const timeoutMs = options.isPatient ? options.timeoutMs : undefined
+  const deadline = performance.now() + (timeoutMs ?? CATCH_UP_MS)
   for (let wanted: number | undefined; ; await sleep(LOOK_MS)) {
-    const nodes = (await client.status()).nodes.filter(({ reachable }) => reachable)
+    const nodes = (await client.status({ timeoutMs })).nodes.filter(({ reachable }) => reachable)
     const leader = nodes.find(({ role }) => role === 'leader')
     const node = leader ?? nodes[0]
     if (node === undefined) throw new UnavailableError('no node answers')

@@ -60,7 +60,8 @@ function addStatus(group: Command, invocation: Invocation): void {
     .description('show how far behind it is; exits with 3 if it is off, late or failing')
   command.action(async () => {
     await withClient(command, invocation, async (call) => {
-      const status = await call.client.status()
+      const { isPatient, timeoutMs } = call.options
+      const status = await call.client.status(isPatient ? { timeoutMs } : {})
       const archive = archiveOf(status)
       if (archive === undefined && !status.leader) throw new UnavailableError(summaryOf(status))
       const words = archive
