@@ -1,3 +1,5 @@
+import { isIP } from 'node:net'
+import { checkServerIdentity } from 'node:tls'
 import { Client, type ClientDuplexStream, credentials, Metadata, type ServiceError } from '@grpc/grpc-js'
 import { dialTls } from '../client/credentials.ts'
 import { timeOfDay } from '../clock.ts'
@@ -10,6 +12,7 @@ import {
 } from '../errors.ts'
 import { errors } from '../etcd/errors.ts'
 import { loadEtcdProtos, type Method, methodsOf } from '../etcd/messages.ts'
+import { splitAddress } from '../rpc/dialed-connection.ts'
 import { status } from '../rpc/status.ts'
 import type { Access } from './source.ts'
 
@@ -34,11 +37,16 @@ export class EtcdConnection {
 
   /** Throws InvalidArgumentError if the certificates are unusable. */
   constructor(address: string, { tls, login }: Access) {
+    const { host } = splitAddress(address)
+    // grpc-js would send an IP address as the server's name, which RFC 6066 forbids. The certificate must still have it.
+    const naming = isIP(host) ? { 'grpc.ssl_target_name_override': 'etcd.invalid' } : {}
     const security = tls
-      ? credentials.createFromSecureContext(dialTls(tls).context)
+      ? credentials.createFromSecureContext(dialTls(tls).context, {
+          checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
+        })
       : credentials.createInsecure()
     this.#address = address
-    this.#client = new Client(`dns:${address}`, security, OPTIONS)
+    this.#client = new Client(`dns:${address}`, security, { ...OPTIONS, ...naming })
     this.#login = login
   }
 
@@ -133,7 +141,7 @@ export class EtcdConnection {
   /** etcd's errors share their codes, so their exact text is part of its API. */
   #errorOf(cause: ServiceError): Error {
     const { code, details } = cause
-    const message = `${this.#address}: ${details || cause.message}`
+    const message = `${this.#address}: ${details || cause.message}`.replace(/\.? Resolution note: $/, '')
     if (details === errors.compacted.message) return new CompactedError(message)
     if (
       code === status.UNAUTHENTICATED ||

@@ -25,8 +25,10 @@ interface PullerParts {
   readonly source: Source
   readonly clock: Clock
   readonly logger: Logger
-  /** Called while all is well: the source was at this revision at that time. */
+  /** Called when the source answers: it was at this revision at that time. */
   readonly heard: (revision: number, at: number) => void
+  /** Called when changes have arrived, or none were due. An answer alone does not end a stall: the copy may fail each time. */
+  readonly advanced: () => void
 }
 
 /**
@@ -84,6 +86,7 @@ export class Puller {
       if (clock.now() - askedAt < ASK_MS) continue
       await this.#head(clusterId)
       await this.#endLeases()
+      this.#parts.advanced()
       askedAt = clock.now()
     }
   }
@@ -134,6 +137,7 @@ export class Puller {
   async #propose(change: MirroringChange): Promise<void> {
     const result = await this.#parts.replica.store.mirror(change)
     if ('code' in result) throw toError(result, { write: false })
+    this.#parts.advanced()
   }
 }
 

@@ -176,14 +176,14 @@ export class Standby {
   async #pull(turn: Turn, following: Following): Promise<void> {
     const { config, clock } = this.#parts
     const source = (turn.source = await openSource(following.source, following.prefix, config, clock))
+    const advanced = (): void => void (turn.error = '')
     const heard = (revision: number, at: number): void => {
-      turn.error = ''
       turn.sourceRevision = revision
       if (turn.heads.push({ revision, at }) > MOST_HEADS)
         turn.heads = turn.heads.filter((_, i) => i % 2 === 0)
     }
     try {
-      if (this.#turn === turn) await new Puller({ ...this.#parts, source, heard }).run(following)
+      if (this.#turn === turn) await new Puller({ ...this.#parts, source, heard, advanced }).run(following)
     } finally {
       await source.close()
     }
