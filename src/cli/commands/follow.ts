@@ -54,5 +54,6 @@ async function show(call: Call): Promise<number> {
   const follow = followOf(status)
   const words = follow ? followInWords(follow) : 'This cluster follows no other.'
   await printResult(call, { follow: follow ?? null }, escapeField(words, call.invocation.context.stdout))
-  return follow?.error === '' && !follow.copying ? ExitCode.Ok : ExitCode.Unavailable
+  const isWell = follow?.error === '' && !follow.copying && follow.sourceRevision > 0
+  return isWell ? ExitCode.Ok : ExitCode.Unavailable
 }
