@@ -178,7 +178,7 @@ async function restore(
     const flag = (['at', 'revision', 'base', 'moment'] as const).find((flag) => flags[flag] !== undefined)
     if (flag !== undefined)
       throw new UsageError(`--${flag} needs an archive: ${opened.name} is a backup, which holds one moment`)
-    const { openSeekable, recognize } = await import('../etcd-snapshot-file.ts')
+    const { openSeekable, recognize } = await etcdFile()
     await using source = await recognize(opened)
     if (!source.isEtcd) return await restoreFrom(fromBackup(source, flags))
     await using handle = await openSeekable(source)
@@ -189,6 +189,10 @@ async function restore(
 
 /** Loaded late, so that other commands start without LevelDB. */
 const restoring = () => import('../../storage/backup/restoring.ts')
+// In a block with `using`, the compiler would leave the extension of these imports as it is.
+const etcdFile = () => import('../etcd-snapshot-file.ts')
+const etcdReading = () => import('../../storage/etcd-snapshot/reading.ts')
+const etcdImporting = () => import('../../storage/etcd-snapshot/importing.ts')
 
 function fromBackup({ name, size, bytes }: BackupSource, flags: RestoreFlags): Origin {
   refuseEtcdFlags(name, flags)
@@ -219,9 +223,9 @@ async function fromEtcd(
   context: CliContext,
   signal: AbortSignal,
 ): Promise<Origin> {
-  const { readEtcdSnapshot } = await import('../../storage/etcd-snapshot/reading.ts')
-  const { importRights } = await import('../../storage/etcd-snapshot/importing.ts')
-  const { describeSnapshot } = await import('../etcd-snapshot-file.ts')
+  const { readEtcdSnapshot } = await etcdReading()
+  const { importRights } = await etcdImporting()
+  const { describeSnapshot } = await etcdFile()
   const reportTo = (progress: Progress) => (bytes: number) => {
     signal.throwIfAborted()
     progress.at(bytes)
