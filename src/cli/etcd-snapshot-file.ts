@@ -2,9 +2,9 @@ import { randomUUID } from 'node:crypto'
 import { type FileHandle, open, unlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { Rights } from '../kv/rights.ts'
 import { BOLT_START, isBolt } from '../storage/etcd-snapshot/bolt-reader.ts'
 import type { EtcdSnapshot } from '../storage/etcd-snapshot/reading.ts'
+import type { RightsTable } from '../wire/rights.ts'
 import type { BackupSource } from './backup-file.ts'
 import { UsageError } from './failure.ts'
 
@@ -54,20 +54,21 @@ export async function openSeekable({ name, size, bytes }: BackupSource): Promise
 /** Describes a snapshot that was restored with these rights, for people and for `--json`. */
 export function describeSnapshot(
   snapshot: EtcdSnapshot,
-  rights: Rights,
+  rights: RightsTable,
 ): { words: string; json: object; warning: string | undefined } {
   const { revision, compactedRevision, present, leases, users, authEnabled, sha256 } = snapshot
   const counts = {
     keys: present.length,
     leases: leases.length,
     users: users.length,
-    roles: rights.table.roles.length,
+    roles: rights.roles.length,
   }
   const counted = Object.entries(counts).map(
     ([things, count]) => `${count.toLocaleString('en')} ${count === 1 ? things.slice(0, -1) : things}`,
   )
+  const withPassword = rights.users.filter(({ password }) => password.length > 0).map(({ name }) => name)
   const needPassword = users
-    .filter(({ name, options }) => options?.noPassword !== true && rights.user(name)?.password.length === 0)
+    .filter(({ name, options }) => options?.noPassword !== true && !withPassword.includes(name))
     .map(({ name }) => name)
   const warning =
     "etcd's passwords cannot be carried over. Once the cluster runs, set them with `balsa user password NAME -` for " +

@@ -28,6 +28,7 @@ import { DEFAULT_BASE_PORT, DEFAULT_NODES, layoutCluster } from '../cluster/layo
 import { quote } from '../shell-words.ts'
 import { write, type CliContext, type Invocation } from '../context.ts'
 import { parseDirectory, parseRevision, wholeNumber } from '../option-values.ts'
+import { describeSnapshot, openSeekable, recognize } from '../etcd-snapshot-file.ts'
 import { UsageError } from '../failure.ts'
 import { followed, syncPath } from '../files.ts'
 import { globalOptions } from '../global-options.ts'
@@ -178,7 +179,6 @@ async function restore(
     const flag = (['at', 'revision', 'base', 'moment'] as const).find((flag) => flags[flag] !== undefined)
     if (flag !== undefined)
       throw new UsageError(`--${flag} needs an archive: ${opened.name} is a backup, which holds one moment`)
-    const { openSeekable, recognize } = await etcdFile()
     await using source = await recognize(opened)
     if (!source.isEtcd) return await restoreFrom(fromBackup(source, flags))
     await using handle = await openSeekable(source)
@@ -187,12 +187,13 @@ async function restore(
   })
 }
 
-/** Loaded late, so that other commands start without LevelDB. */
+// Loaded late, so that other commands start quickly. Not where they are needed: beside `using`, tsc leaves `.ts` in the path.
 const restoring = () => import('../../storage/backup/restoring.ts')
-// In a block with `using`, the compiler would leave the extension of these imports as it is.
-const etcdFile = () => import('../etcd-snapshot-file.ts')
-const etcdReading = () => import('../../storage/etcd-snapshot/reading.ts')
-const etcdImporting = () => import('../../storage/etcd-snapshot/importing.ts')
+const etcdModules = () =>
+  Promise.all([
+    import('../../storage/etcd-snapshot/reading.ts'),
+    import('../../storage/etcd-snapshot/importing.ts'),
+  ])
 
 function fromBackup({ name, size, bytes }: BackupSource, flags: RestoreFlags): Origin {
   refuseEtcdFlags(name, flags)
@@ -223,9 +224,7 @@ async function fromEtcd(
   context: CliContext,
   signal: AbortSignal,
 ): Promise<Origin> {
-  const { readEtcdSnapshot } = await etcdReading()
-  const { importRights } = await etcdImporting()
-  const { describeSnapshot } = await etcdFile()
+  const [{ readEtcdSnapshot }, { importRights }] = await etcdModules()
   const reportTo = (progress: Progress) => (bytes: number) => {
     signal.throwIfAborted()
     progress.at(bytes)
@@ -244,7 +243,7 @@ async function fromEtcd(
         isFinal,
         report: reportTo(progress),
       })
-      return { revision, ...describeSnapshot(snapshot, rights) }
+      return { revision, ...describeSnapshot(snapshot, rights.table) }
     },
   }
 }
