@@ -51,13 +51,16 @@ async function* until(
 ): AsyncGenerator<Uint8Array> {
   signal.throwIfAborted()
   const pieces = source[Symbol.asyncIterator]()
-  const aborted = new Promise<never>((_, reject) => {
-    signal.addEventListener('abort', () => reject(signal.reason as Error), { once: true })
-  })
-  aborted.catch(() => {})
+  let interrupt: (reason: unknown) => void = () => {}
+  signal.addEventListener('abort', () => interrupt(signal.reason), { once: true })
   try {
     for (;;) {
-      const next = await Promise.race([pieces.next(), aborted])
+      signal.throwIfAborted()
+      // A race against one promise for the signal would keep every piece in memory.
+      const next = await new Promise<IteratorResult<Uint8Array>>((resolve, reject) => {
+        interrupt = reject
+        pieces.next().then(resolve, reject)
+      })
       if (next.done === true) return
       yield next.value
     }
