@@ -24,6 +24,7 @@ const programs = {
   pictures: 'test/browser/pictures.ts',
   compat: 'test/campaigns/compat/main.ts',
   'compare-etcd': 'test/campaigns/compare-etcd/main.ts',
+  'move-etcd': 'test/campaigns/move-etcd/main.ts',
   coordination: 'test/campaigns/coordination/main.ts',
   explore: 'test/tools/explore/main.ts',
   maelstrom: 'test/campaigns/maelstrom/main.ts',

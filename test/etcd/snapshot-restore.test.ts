@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
+import { fileURLToPath } from 'node:url'
 import { gunzipSync } from 'node:zlib'
 import { systemClock } from '../../src/clock.ts'
 import { KvStateMachine } from '../../src/kv/state-machine.ts'
@@ -11,6 +12,7 @@ import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { LevelStateStore } from '../../src/storage/state/level-state-store.ts'
 import { balsa, balsaIn, realWorld } from '../cli/support/balsa.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
+import { run } from '../support/programs.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { until } from '../support/until.ts'
 import { byGrpc, withToken } from './support/etcd-client.ts'
@@ -111,7 +113,9 @@ describe('restoring a snapshot of etcd', () => {
   it('gives members the same state, from a file or a pipe, far above the old revisions', async () => {
     const [one, other] = [temporaryFolder(), temporaryFolder()]
     const stdin = recorded('3.7')
-    await balsa('restore', saved(stdin), ...PASSWORD, ...member('n1', 'n1,n2', one))
+    // The built program, which has to find the modules that it loads late.
+    const main = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
+    await run(process.execPath, [main, 'restore', saved(stdin), ...PASSWORD, ...member('n1', 'n1,n2', one)])
     await balsaIn(realWorld({ stdin }), 'restore', '-', ...PASSWORD, ...member('n2', 'n1,n2', other))
     const state = await stateIn(one)
     assert.equal(state.revision, 9 + 2 ** 40)
