@@ -2,9 +2,9 @@ import { randomUUID } from 'node:crypto'
 import { type FileHandle, open, unlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import type { EtcdRestoring } from '../storage/backup/restoring.ts'
 import { BOLT_START, isBolt } from '../storage/etcd-snapshot/bolt-reader.ts'
 import type { EtcdSnapshot } from '../storage/etcd-snapshot/reading.ts'
-import type { RightsTable } from '../wire/rights.ts'
 import type { BackupSource } from './backup-file.ts'
 import { UsageError } from './failure.ts'
 
@@ -54,7 +54,7 @@ export async function openSeekable({ name, size, bytes }: BackupSource): Promise
 /** Describes a snapshot that was restored with these rights, for people and for `--json`. */
 export function describeSnapshot(
   snapshot: EtcdSnapshot,
-  rights: RightsTable,
+  rights: EtcdRestoring['rights']['table'],
 ): { words: string; json: object; warning: string | undefined } {
   const { revision, compactedRevision, present, leases, users, authEnabled, sha256 } = snapshot
   const counts = {
