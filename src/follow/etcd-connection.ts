@@ -1,6 +1,13 @@
 import { isIP } from 'node:net'
 import { checkServerIdentity } from 'node:tls'
-import { Client, type ClientDuplexStream, credentials, Metadata, type ServiceError } from '@grpc/grpc-js'
+import {
+  Client,
+  type ClientDuplexStream,
+  credentials,
+  Metadata,
+  type ServiceError,
+  status,
+} from '@grpc/grpc-js'
 import { dialTls } from '../client/credentials.ts'
 import { timeOfDay } from '../clock.ts'
 import {
@@ -13,7 +20,6 @@ import {
 import { errors } from '../etcd/errors.ts'
 import { loadEtcdProtos, type Method, methodsOf } from '../etcd/messages.ts'
 import { splitAddress } from '../rpc/dialed-connection.ts'
-import { status } from '../rpc/status.ts'
 import type { Access } from './source.ts'
 
 /** The time that a call may take unless it asks for more, in milliseconds. */
