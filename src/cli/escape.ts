@@ -6,7 +6,7 @@ const CONTROLS = /[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu
 
 const SHORT: Readonly<Record<string, string>> = Object.freeze({ '\n': '\\n', '\r': '\\r', '\t': '\\t' })
 
-/** Where text goes: a terminal, or else a pipe or a file. */
+/** The destination of text: a terminal, or else a pipe or a file. */
 export interface Destination {
   readonly isTTY?: boolean
 }

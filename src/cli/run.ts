@@ -96,7 +96,7 @@ function subcommandTerm(command: Command): string {
   return command.parent?.parent ? new Help().subcommandTerm(command) : command.name()
 }
 
-/** What follows a semicolon is left to the command's own help. */
+/** The text after a semicolon is left to the command's own help. */
 function subcommandDescription(command: Command): string {
   return command.parent?.parent ? command.description() : command.description().split(';')[0]!
 }

@@ -10,7 +10,7 @@ import { NEWEST_LEVEL } from '../kv/feature-level.ts'
 import { type RunningNode, startNode } from '../server/node.ts'
 import { Relay } from './relay.ts'
 
-/** What the thread is started with. */
+/** The data that the thread is started with. */
 export interface Plan {
   readonly ids: readonly string[]
   readonly directory: string

@@ -7,7 +7,7 @@ import { parseAddress } from '../config/address.ts'
  * gave back could go to a test in another process, and the node could not return to its address.
  */
 export class Relay {
-  /** Where the node listens now. Without it, connections are reset. */
+  /** The place at which the node listens now. Without it, connections are reset. */
   target: string | undefined
   readonly #server = createServer({ noDelay: true }, (socket) => this.#passOn(socket))
 

@@ -114,7 +114,7 @@ function split([first, ...others]: readonly Column[], width: number): Column[][]
   return tables
 }
 
-/** What to do, once for all nodes with the same trouble. The summary has the cure for a missing leader. */
+/** The cure, once for all nodes with the same trouble. The summary has the cure for a missing leader. */
 function cures({ nodes }: ClusterStatus): Set<string> {
   const cureOf = (node: NodeStatus): string | undefined => {
     const access = node.reachable ? undefined : accessAdvice(node.health)

@@ -6,13 +6,13 @@ import { ExitCode } from '../failure.ts'
 import { addCommands, type Commands, newProgram } from '../run.ts'
 import { keysFor } from './keys.ts'
 
-/** What the word under the cursor can become. One that ends in `/` is a folder, and gets no space after it. */
+/** A completion of the word under the cursor. One that ends in `/` is a folder, and gets no space after it. */
 export interface Candidate {
   readonly word: string
   readonly description?: string
 }
 
-/** What belongs at a place in a command line. */
+/** The kind of word that belongs at a place in a command line. */
 type Expected = readonly Candidate[] | 'keys' | 'files'
 
 /** Operands are recognised by their names in the help, so a new command completes without further ado. */
@@ -86,7 +86,7 @@ interface Place {
   readonly command: Command
   /** Its options, and those of the commands around it. */
   readonly options: readonly Option[]
-  /** How many operands it has been given. */
+  /** The number of operands that it has been given. */
   readonly operands: number
   readonly awaitsValue: Option | undefined
 }

@@ -15,11 +15,11 @@ export interface StartedCall {
 export interface EndedCall extends StartedCall {
   /** Includes the time spent waiting for a leader. */
   readonly durationMs: number
-  /** How often the request was sent: 0 if it never was. */
+  /** The number of times that the request was sent: 0 if it never was. */
   readonly attempts: number
   readonly outcome: 'OK' | ErrorCode
   readonly error: BalsaError | undefined
-  /** Where the last attempt went, as `host:port`. */
+  /** The address of the last attempt, as `host:port`. */
   readonly endpoint: string | undefined
 }
 
