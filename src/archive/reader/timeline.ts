@@ -1,4 +1,7 @@
 import { CompactedError, DamagedDataError, InvalidArgumentError } from '../../errors.ts'
+import { Lineage } from '../../kv/history/lineage.ts'
+import { decodeMeta } from '../../kv/layout.ts'
+import { partsOf } from '../../storage/backup/format.ts'
 import type { RevisionRecord } from '../../wire/revision-record.ts'
 import type { Archive } from '../archive.ts'
 import { type Base, type Catalog, catalogOf, reachOf, type Span, spansOf } from '../catalog.ts'
@@ -40,13 +43,23 @@ export class Timeline {
   }
 
   /** The revisions between the oldest base and the end that cannot be restored. */
-  get gaps(): Span[] {
-    return spansOf(this.catalog)
-      .map(({ last }, i, spans) => ({
-        first: last + 1,
+  async gaps(): Promise<Span[]> {
+    const spans = spansOf(this.catalog)
+    // The revisions that a promotion skips have never existed.
+    const lineage = spans.length > 1 ? await this.#lineage() : Lineage.NONE
+    return spans
+      .map(({ last }, i) => ({
+        first: lineage.settled(last) + 1,
         last: (spans[i + 1]?.first ?? this.end.revision + 1) - 1,
       }))
       .filter(({ first, last }) => first <= last)
+  }
+
+  async #lineage(): Promise<Lineage> {
+    const base = this.catalog.bases.at(-1)!
+    for await (const part of partsOf(this.archive.readBase(base), base.name))
+      if (part.type === 'head') return decodeMeta(Buffer.from(part.head.meta, 'base64')).lineage
+    return Lineage.NONE
   }
 
   /** The revisions and times that can be restored, in words. */

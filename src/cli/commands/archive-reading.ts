@@ -142,7 +142,7 @@ async function log(
   const { stdout, stderr } = context
   if (since > until)
     throw new UsageError(`--since ${formatTime(since)} is after --until ${formatTime(until)}`)
-  for (const { first, last } of timeline.gaps)
+  for (const { first, last } of await timeline.gaps())
     await write(stderr, `balsa: the archive lacks revisions ${first} to ${last}\n`)
   let count = 0
   for await (const { revision, timeMs, user, changes } of timeline.changes(since, until)) {
@@ -205,7 +205,7 @@ async function get(
 
 async function verify({ timeline, context, json, signal }: Reading, flags: MomentFlags): Promise<number> {
   const { materialOf, verifyAll, withState } = await loadRebuilding()
-  const { archive, catalog, end, gaps } = timeline
+  const { archive, catalog, end } = timeline
   const { location } = archive
   const moment =
     (flags.at ?? flags.revision ?? flags.base) === undefined ? undefined : await chooseMoment(timeline, flags)
@@ -227,6 +227,7 @@ async function verify({ timeline, context, json, signal }: Reading, flags: Momen
     return ExitCode.Ok
   }
   const { bases, segments } = catalog
+  const gaps = await timeline.gaps()
   const missing = gaps.map(({ first, last }) => `${first} to ${last}`).join(' and ')
   await tell(
     {

@@ -136,6 +136,24 @@ describe('a standby', { timeout: 240_000 }, () => {
     )
   })
 
+  it('keeps an archive in which its promotion is no gap', async () => {
+    await using source = await TestCluster.start({ nodes: 1 })
+    await using standby = await startStandby(1)
+    const there = source.client()
+    const archived = ({ revision }: { revision: number }) =>
+      standby.until(`the archive to have revision ${revision}`, async () =>
+        (await standby.statuses()).some(({ archive }) => archive?.baseAtMs && archive.revision >= revision),
+      )
+    await succeeds(follow(standby, source))
+    await succeeds(run(standby, 'archive', 'start', temporaryFolder(), '--archive-lag', '200ms'))
+    await archived(await there.put('a/first', ''))
+    await there.put('outside', '')
+    await archived(await there.put('a/second', ''))
+    await succeeds(run(standby, 'follow', '--promote'))
+    await archived(await standby.client().put('a/own', ''))
+    await succeeds(run(standby, 'archive', 'verify'))
+  })
+
   it('copies a compacted source again, and follows a restored one unless that has lost changes', async () => {
     await using source = await TestCluster.start({ nodes: 1 })
     await using standby = await startStandby(1)
