@@ -18,8 +18,11 @@ const NOT_BY_DEFAULT = [
   'test/campaigns/sim/hanging-disk',
   'test/campaigns/sim/leases',
   'test/campaigns/sim/replay',
+  'test/campaigns/sim/simulation',
   'test/chaos/local',
   'test/cli/cluster-tls',
+  'test/cli/end-to-end',
+  'test/scripts/runner',
   // `npm run verify` runs it.
   'test/architecture',
 ]
