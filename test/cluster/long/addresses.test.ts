@@ -20,6 +20,8 @@ async function recorded(cluster: TestCluster): Promise<void> {
     const found = members.map(({ id, peerAddress, clientAddress }) => [id, peerAddress, clientAddress])
     return JSON.stringify(found) === JSON.stringify(wanted) || undefined
   })
+  // The leader lists a change as soon as it is in its own log. The others may not have it yet.
+  await cluster.converged()
 }
 
 describe('nodes that move to other addresses', () => {
