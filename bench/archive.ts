@@ -5,7 +5,12 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { BalsaClient } from '../src/index.ts'
 import { type BackupOptions, balsa, inBatches } from './backup.ts'
-import { startLocalCluster } from './local-cluster.ts'
+import { type LocalNode, startLocalCluster } from './local-cluster.ts'
+import { usageOf } from './processes.ts'
+
+/** The steady load: so many small puts ten times a second, for so many seconds. */
+const BURST = 200
+const SECONDS = 10
 
 /** Fills a cluster, archives it to a folder, changes a tenth of the keys, and times each way back. Values compress to about half. */
 export async function measureArchive(
@@ -30,10 +35,13 @@ export async function measureArchive(
       }
       await inBatches(keys, put)
       say(`${keys} keys are there`)
+      await underSteadyLoad(client, cluster.nodes) // warms up
+      keep('steady load without the archive', await underSteadyLoad(client, cluster.nodes))
       const began = performance.now()
       await balsa(['archive', 'start', place, '--endpoints', cluster.endpoints.join(',')])
       await archived(client)
       keep('first base', `${((performance.now() - began) / 1000).toFixed(1)} s`)
+      keep('steady load with the archive', await underSteadyLoad(client, cluster.nodes))
       await inBatches(Math.ceil(keys / 10), put)
       await archived(client)
     }
@@ -55,6 +63,23 @@ export async function measureArchive(
   } finally {
     await rm(directory, { recursive: true, force: true })
   }
+}
+
+/** Measures the leader's processor time and the archive's longest lag. */
+async function underSteadyLoad(client: BalsaClient, nodes: readonly LocalNode[]): Promise<string> {
+  const { leader } = await client.status()
+  const { pid } = nodes.find(({ id }) => id === leader)!
+  const cpuMs = (): number => usageOf(pid)?.cpuMs ?? NaN
+  const [before, began] = [cpuMs(), performance.now()]
+  let lagMs = 0
+  for (let burst = 1; burst <= 10 * SECONDS; burst++) {
+    await Promise.all(Array.from({ length: BURST }, (_, i) => client.put(`steady/${i}`, randomBytes(100))))
+    if (burst % 5 === 0)
+      lagMs = Math.max(lagMs, ...(await client.status()).nodes.map(({ archive }) => archive?.behindMs ?? 0))
+    await sleep(Math.max(0, began + 100 * burst - performance.now()))
+  }
+  const percent = (100 * (cpuMs() - before)) / (performance.now() - began)
+  return `${percent.toFixed(1)} % of a core, at most ${lagMs} ms behind`
 }
 
 /** Waits until the archive has a base and the newest revision. */
