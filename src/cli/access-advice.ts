@@ -55,7 +55,7 @@ const ADVICE: readonly (readonly [cause: RegExp, advice: string])[] = [
 
 /** The advice for a message about TLS or the login; undefined for any other message. */
 export function accessAdvice(message: string): string | undefined {
-  // Keys and names stand in quotes, and could say anything.
+  // Quoted keys and names can contain any words.
   const words = message.replaceAll(/"(?:[^"\\]|\\.)*"/g, '')
   return ADVICE.find(([cause]) => cause.test(words))?.[1]
 }

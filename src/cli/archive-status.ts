@@ -23,7 +23,7 @@ export function archiveInWords({
   error,
   warning,
 }: ArchiveStatus): string {
-  const lag = behindMs === 0 ? 'up to date' : `${spanInWords(behindMs)} behind`
+  const lag = behindMs === 0 ? 'up to date' : `${formatDuration(behindMs)} behind`
   const progress = baseAtMs === 0 ? 'is starting' : `is ${lag}, at revision ${revision}`
   const state =
     error === '' ? progress : `cannot be written${behindMs === 0 ? '' : `, and is ${lag}`}: ${error}`
@@ -38,7 +38,7 @@ const UNITS = Object.freeze([
 ] as const)
 
 /** A duration as the options take it, such as `1.5h`. */
-export function spanInWords(ms: number): string {
+export function formatDuration(ms: number): string {
   const [unit, size] = UNITS.find(([, each]) => ms >= each) ?? ['ms', 1]
   return `${Number((ms / size).toFixed(1))}${unit}`
 }

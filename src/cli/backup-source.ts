@@ -1,7 +1,7 @@
 import type { BackupStream } from '../client/backup.ts'
 import type { CliContext } from './context.ts'
 import type { GlobalOptions } from './global-options.ts'
-import { tellWait } from './progress.ts'
+import { explainWait } from './progress.ts'
 
 /**
  * Asks the nodes of `--endpoints` for a copy of the cluster's state, and shows progress while it waits. Here
@@ -12,14 +12,14 @@ import { tellWait } from './progress.ts'
  */
 export async function askForBackup(
   context: CliContext,
-  { endpoints, timeoutMs, tls, login, isPatient }: GlobalOptions,
+  { endpoints, timeoutMs, tls, login, isTimeoutGiven }: GlobalOptions,
   signal?: AbortSignal,
 ): Promise<BackupStream> {
   let waitsFor = 'No node has answered yet'
-  const wait = tellWait(context.stderr, () => waitsFor)
+  const wait = explainWait(context.stderr, () => waitsFor)
   try {
     return await context.openBackup(endpoints, {
-      timeoutMs: isPatient ? timeoutMs : undefined,
+      timeoutMs: isTimeoutGiven ? timeoutMs : undefined,
       signal,
       tls,
       login,

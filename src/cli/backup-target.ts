@@ -7,7 +7,7 @@ import type { Writable } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { writeFailure } from '../storage/disk-failure.ts'
 import { PRIVATE_FILE } from '../storage/private-directory.ts'
-import { followed, syncPath } from './files.ts'
+import { resolveLink, syncPath } from './files.ts'
 import { write, type CliContext } from './context.ts'
 import { UsageError } from './failure.ts'
 
@@ -60,7 +60,7 @@ export async function openBackupTarget(
     throw new UsageError('a backup cannot be written to a terminal: name a file, or use a pipe')
   }
   if (descriptor >= 0) return new StreamTarget(streamOn(descriptor, name), options.signal)
-  const path = await followed(name)
+  const path = await resolveLink(name)
   const found = await stat(path).catch(() => undefined)
   if (found?.isDirectory()) throw new UsageError(`${name} is a directory: name a file in it`)
   if (found?.isFIFO()) return new StreamTarget(await openPipe(path, context, options.signal), options.signal)

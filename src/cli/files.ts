@@ -12,7 +12,7 @@ export async function syncPath(path: string): Promise<void> {
 }
 
 /** Resolves a link to its target, even if the target does not exist. Returns any other name as an absolute path. */
-export async function followed(name: string): Promise<string> {
+export async function resolveLink(name: string): Promise<string> {
   try {
     return await realpath(name)
   } catch {

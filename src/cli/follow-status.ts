@@ -3,7 +3,7 @@ import type { ClusterStatus, NodeStatus } from '../client/status.ts'
 type FollowStatus = NonNullable<NodeStatus['follow']>
 
 /** The progress of a standby, as its leader tells it; undefined if the cluster is none, or has no leader. */
-export function followOf({ leader, nodes }: ClusterStatus): FollowStatus | undefined {
+export function followStatusOf({ leader, nodes }: ClusterStatus): FollowStatus | undefined {
   return nodes.find(({ id }) => id === leader)?.follow
 }
 

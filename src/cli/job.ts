@@ -106,8 +106,8 @@ export class Job {
       const running = this.#running()
       if (running.length === 0) return
       const leftMs = this.#killAt - performance.now()
-      // What appears after the request cleans up, and has the same time for it. `su` stops itself when it sees its
-      // child stopped.
+      // Processes that start after the signal are cleaning up, and get the same deadline. `su` stops itself when it sees
+      // its child stopped.
       for (const pid of running) send(pid, leftMs <= 0 ? 'SIGKILL' : 'SIGCONT')
       if (leftMs < -1000 && !isTold) {
         isTold = true
@@ -122,7 +122,7 @@ export class Job {
   }
 
   /**
-   * Asks everything to end. All is stopped first, or a process could start another one that the signal does not reach.
+   * Asks everything to end. Pauses all processes first, or one could start another that the signal does not reach.
    */
   #askAll(): void {
     const stopped = new Set<number>()
@@ -138,7 +138,7 @@ export class Job {
 
   #running(): readonly number[] {
     const found = this.#descendants.running()
-    // What was started while the list was made may be missing in it, but not in the next one.
+    // A process that starts during a listing may be missing from it, but not from the next one.
     return found.length > 0 ? found : this.#descendants.running()
   }
 }
@@ -181,7 +181,7 @@ class Descendants {
   /** Processes that have nothing to do with the command, and never will. */
   readonly #strangers = new Set<string>()
 
-  /** @param mark stands in the environment of the command, and in no other */
+  /** @param mark a string in the command's environment, and in no other */
   constructor(command: ChildProcess, mark: string) {
     this.#command = command
     this.#mark = mark
@@ -232,7 +232,7 @@ function processesOfLinux(): RunningProcess[] {
     if (!/^\d+$/.test(name)) return []
     try {
       const stat = readFileSync(`/proc/${name}/stat`, 'latin1')
-      // The name of the program stands in brackets, and may have brackets and spaces itself.
+      // The program's name is in parentheses, and may itself contain parentheses and spaces.
       const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
       const [state, parent, startedAt] = [fields[0]!, Number(fields[1]), fields[19]!]
       return hasEnded(state) ? [] : [{ pid: Number(name), parent, startedAt }]

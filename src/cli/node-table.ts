@@ -8,7 +8,7 @@ export interface Column {
   readonly cells: readonly Cell[]
 }
 
-/** The columns whose cells stand at the left. All others have numbers. */
+/** The left-aligned columns. All others have numbers. */
 const TEXTS: ReadonlySet<string> = new Set(['', 'node', 'role', 'address', 'health', 'version', 'space'])
 
 /** Makes a column for each title. What a node has not told is a dash. */
@@ -22,7 +22,7 @@ export function columnsOf(
   }))
 }
 
-/** True if the cells of this column stand at the right. */
+/** True if this column is right-aligned. */
 export function isNumeric(title: string): boolean {
   return !TEXTS.has(title)
 }

@@ -30,7 +30,7 @@ export function showProgress(
 }
 
 /** Explains a wait: first after WAIT_MS, then every LINE_MS, until it is disposed of. */
-export function tellWait(stream: Writable, words: () => string): Disposable {
+export function explainWait(stream: Writable, words: () => string): Disposable {
   const tell = () => {
     void write(stream, `${words()} …\n`)
     timer = setTimeout(tell, LINE_MS)

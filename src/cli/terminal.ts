@@ -27,7 +27,7 @@ export type Cell = string | { readonly text: string; readonly colour: keyof Colo
 
 /**
  * Draws a table for people.
- * @param numeric the columns whose cells stand at the right
+ * @param numeric the right-aligned columns
  */
 export function drawTable(
   head: readonly string[],

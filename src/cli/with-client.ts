@@ -35,7 +35,7 @@ export async function withClient(
   const watch = missingMajority(client, ended.signal).then(async (found) => {
     if (found === undefined || ended.signal.aborted) return
     problem = found
-    if (!options.isPatient) hopeless.abort(new UnavailableError(found))
+    if (!options.isTimeoutGiven) hopeless.abort(new UnavailableError(found))
     else if (!options.json) await write(context.stderr, `balsa: ${found}; still trying\n`)
   })
   try {

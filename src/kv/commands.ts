@@ -100,7 +100,7 @@ export class Commands {
   }
 
   /**
-   * Applies the fast writes that a new leader has brought back, and passes over those that were applied before. Nobody knows
+   * Applies the fast writes that a new leader has brought back, and skips those that were applied before. Nobody knows
    * their order, so they get one revision. A key that is there twice would need two; no honest leader does that.
    */
   recover(commands: readonly Command[], moment: Moment): CommandResult {

@@ -54,7 +54,7 @@ export class DescribedFiles {
   private constructor(root: Namespace) {
     const contents = new Map<string, ReflectionObject[]>()
     for (const each of contentsOf(root)) {
-      const name = nameOf(each)
+      const name = fileNameOf(each)
       contents.set(name, [...(contents.get(name) ?? []), each])
     }
     const services: string[] = []
@@ -92,8 +92,8 @@ function contentsOf(namespace: Namespace): ReflectionObject[] {
   })
 }
 
-function nameOf({ filename, parent }: ReflectionObject): string {
-  if (filename === null) return nameOf(parent!)
+function fileNameOf({ filename, parent }: ReflectionObject): string {
+  if (filename === null) return fileNameOf(parent!)
   return filename === healthProto ? HEALTH_NAME : relative(PROTOS, filename).replaceAll('\\', '/')
 }
 
@@ -117,7 +117,7 @@ function symbolsOf(object: ReflectionObject): string[] {
 function describe(name: string, objects: readonly ReflectionObject[]): DescribedFile {
   const types = objects.filter((each) => each instanceof protobuf.Type)
   const services = objects.filter((each) => each instanceof protobuf.Service)
-  const needed = [...types.flatMap(typesIn), ...services.flatMap(typesIn)].map(nameOf)
+  const needed = [...types.flatMap(typesIn), ...services.flatMap(typesIn)].map(fileNameOf)
   const imports = [...new Set(needed)].filter((each) => each !== name)
   const file = descriptor.FileDescriptorProto.fromObject({
     name,

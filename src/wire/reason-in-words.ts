@@ -1,8 +1,8 @@
 import type { ErrorCode, ErrorReason } from '../errors.ts'
 
 /**
- * The reasons behind the messages of 6a6adbf, the first release, which sends none. This is the only place that looks at the words of
- * a message, and only for that release: a newer node always sends the reason where one of these could fit.
+ * The reasons behind the messages of 6a6adbf, the first release, which sends none. This is the only place where the words of
+ * a message decide anything but advice, and only for that release: a newer node always sends the reason where one of these could fit.
  *
  * During a rolling upgrade, followers of 6a6adbf look for the same words in what a newer leader says, to answer clients of etcd. So
  * these words stay in the messages for as long as one can upgrade from there. All others may change.

@@ -48,7 +48,7 @@ export type StepResult<Range = ReadResult> =
 /** A result to be encoded. */
 export type StepAnswer = StepResult<ReadAnswer>
 
-/** Transactions may stand in each other this deep. */
+/** The deepest nesting of transactions. */
 export const MOST_LEVELS = 8
 export const TOO_MANY_LEVELS = `transactions stand in each other at most ${MOST_LEVELS} deep`
 
@@ -107,7 +107,7 @@ const condition = converted<EncodedCondition, Condition>(
 
 type StepOf<Type extends Step['type']> = Extract<Step, { readonly type: Type }>
 
-/** On the wire it is a step of its own, which older nodes refuse. They would pass over a new field, and keep the key for ever. */
+/** On the wire it is a step of its own, which older nodes refuse. They would ignore a new field, and keep the key for ever. */
 type PutWithTtl = { readonly type: 'putWithTtl' } & Pick<
   StepOf<'put'>,
   'key' | 'value' | 'previous' | 'ttlMs'

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { bytesOf, keyOf, nameOf } from '../../src/console/ui/keys/bytes.ts'
+import { bytesOf, unescapeKey, escapeKey } from '../../src/console/ui/keys/bytes.ts'
 import { formatOf, formatted } from '../../src/console/ui/keys/formats.ts'
 
 it('gives each key a visible name that leads back to it', () => {
-  assert.equal(nameOf(`${bytesOf('é🙂\u202e')}\n\xff\\a`), 'é🙂\\xe2\\x80\\xae\\x0a\\xff\\a')
+  assert.equal(escapeKey(`${bytesOf('é🙂\u202e')}\n\xff\\a`), 'é🙂\\xe2\\x80\\xae\\x0a\\xff\\a')
   const parts = ['\\', 'x', 'ff', 'x5c', '\xff', '\xc3', '\xa9', '\0', bytesOf('\ufeff')]
   for (const a of parts)
-    for (const b of parts) for (const c of parts) assert.equal(keyOf(nameOf(a + b + c)), a + b + c)
+    for (const b of parts) for (const c of parts) assert.equal(unescapeKey(escapeKey(a + b + c)), a + b + c)
 })
 
 it('guesses the format of a value', () => {

@@ -42,7 +42,7 @@ const FROM_ADVICE = 'To read an archive without its cluster, give --from PLACE'
 const CATCH_UP_MS = 10_000
 const LOOK_MS = 200
 
-/** Stands apart because the compiler does not rewrite the extension of an import in a block with `using`. */
+/** A separate function, because the compiler does not rewrite the extension of an import in a block with `using`. */
 const loadRebuilding = () => import('../../archive/reader/rebuilding.ts')
 
 /** `balsa archive log`, `get` and `verify`. They read the archive themselves, and ask a cluster only where it is. */
@@ -109,7 +109,7 @@ async function withArchive(
 /** Asks the cluster for its folder. Waits for the changes made so far, because the mistake may be only a second old. */
 async function askForPlace({ client, options, invocation }: Call): Promise<string> {
   const { stderr } = invocation.context
-  const timeoutMs = options.isPatient ? options.timeoutMs : undefined
+  const timeoutMs = options.isTimeoutGiven ? options.timeoutMs : undefined
   const deadline = performance.now() + (timeoutMs ?? CATCH_UP_MS)
   for (let wanted: number | undefined; ; await sleep(LOOK_MS)) {
     const nodes = (await client.status({ timeoutMs })).nodes.filter(({ reachable }) => reachable)

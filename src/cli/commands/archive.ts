@@ -3,14 +3,14 @@ import type { Command } from 'commander'
 import { type ArchiveStatus, setArchive } from '../../client/archive.ts'
 import { UnavailableError } from '../../errors.ts'
 import { summaryOf } from '../../overview.ts'
-import { archiveInWords, archiveOf, isFailing, spanInWords } from '../archive-status.ts'
+import { archiveInWords, archiveOf, isFailing, formatDuration } from '../archive-status.ts'
 import type { Invocation } from '../context.ts'
 import { ExitCode, UsageError } from '../failure.ts'
 import { durationOption } from '../option-values.ts'
 import { type Call, printResult, withClient } from '../with-client.ts'
 import { addArchiveReading } from './archive-reading.ts'
 
-/** The leader waits for a silent target for less than this, so its reason arrives in time. In milliseconds. */
+/** The default time-out, in milliseconds: longer than the leader waits for a silent target, so that its error arrives. */
 const SET_MS = 20_000
 
 /** `balsa archive`: controls and reads the continuous copy of the cluster. */
@@ -60,8 +60,8 @@ function addStatus(group: Command, invocation: Invocation): void {
     .description('show how far behind it is; exits with 3 if it is off, late or failing')
   command.action(async () => {
     await withClient(command, invocation, async (call) => {
-      const { isPatient, timeoutMs } = call.options
-      const status = await call.client.status(isPatient ? { timeoutMs } : {})
+      const { isTimeoutGiven, timeoutMs } = call.options
+      const status = await call.client.status(isTimeoutGiven ? { timeoutMs } : {})
       const archive = archiveOf(status)
       if (archive === undefined && !status.leader) throw new UnavailableError(summaryOf(status))
       const words = archive
@@ -76,12 +76,12 @@ function addStatus(group: Command, invocation: Invocation): void {
 function set({ options }: Call, location: string, lagMs = 0, keepMs = 0): Promise<ArchiveStatus> {
   return setArchive(
     { location, lagMs, keepMs },
-    { ...options, timeoutMs: options.isPatient ? options.timeoutMs : SET_MS },
+    { ...options, timeoutMs: options.isTimeoutGiven ? options.timeoutMs : SET_MS },
   )
 }
 
 function rulesInWords({ folder, lagMs, keepMs }: ArchiveStatus): string {
-  return `Changes reach its folder ${folder} within ${spanInWords(lagMs)}, and stay for ${spanInWords(keepMs)}.`
+  return `Changes reach its folder ${folder} within ${formatDuration(lagMs)}, and stay for ${formatDuration(keepMs)}.`
 }
 
 function endInWords({ location, baseAtMs, revision, error }: ArchiveStatus): string {

@@ -35,8 +35,11 @@ export function addDelete(program: Command, invocation: Invocation): void {
     if (word === undefined) {
       const prefix = decode(given.prefix ?? '', notation)
       return await withClient(command, invocation, async (call) => {
-        const { isPatient, timeoutMs } = call.options
-        const options = { ...callOptions(call.options), timeoutMs: isPatient ? timeoutMs : RANGE_TIMEOUT_MS }
+        const { isTimeoutGiven, timeoutMs } = call.options
+        const options = {
+          ...callOptions(call.options),
+          timeoutMs: isTimeoutGiven ? timeoutMs : RANGE_TIMEOUT_MS,
+        }
         const { deleted, revision } = await call.client.deleteRange({ prefix }, options)
         await printResult(call, { deleted, revision }, `deleted ${deleted} (revision ${revision})`)
         return deleted > 0 ? ExitCode.Ok : ExitCode.NotFound

@@ -5,10 +5,10 @@ import { summaryOf } from '../../overview.ts'
 import type { Invocation } from '../context.ts'
 import { escapeField } from '../escape.ts'
 import { ExitCode, UsageError } from '../failure.ts'
-import { followInWords, followOf } from '../follow-status.ts'
+import { followInWords, followStatusOf } from '../follow-status.ts'
 import { type Call, printResult, withClient } from '../with-client.ts'
 
-/** The leader waits for a silent source for less than this, so its reason arrives in time. In milliseconds. */
+/** The default time-out, in milliseconds: longer than the leader waits for a silent source, so that its error arrives. */
 const FOLLOW_MS = 20_000
 
 interface FollowOptions {
@@ -36,7 +36,7 @@ export function addFollow(program: Command, invocation: Invocation): void {
         if (source === undefined && !promote) return show(call)
         const { options } = call
         const request = { source: source ?? '', prefix: Buffer.from(prefix ?? ''), promote, force }
-        const timeoutMs = options.isPatient ? options.timeoutMs : FOLLOW_MS
+        const timeoutMs = options.isTimeoutGiven ? options.timeoutMs : FOLLOW_MS
         const { revision, lastRevision } = await askFollow(request, { ...options, timeoutMs })
         const words = promote
           ? `Promoted, with all changes up to revision ${lastRevision}. Writes continue after revision ${revision}.`
@@ -51,7 +51,7 @@ export function addFollow(program: Command, invocation: Invocation): void {
 async function show(call: Call): Promise<number> {
   const status = await call.client.status()
   if (!status.leader) throw new UnavailableError(summaryOf(status))
-  const follow = followOf(status)
+  const follow = followStatusOf(status)
   const words = follow ? followInWords(follow) : 'This cluster follows no other.'
   await printResult(call, { follow: follow ?? null }, escapeField(words, call.invocation.context.stdout))
   const isWell = follow?.error === '' && !follow.copying && follow.sourceRevision > 0

@@ -30,7 +30,7 @@ import { write, type CliContext, type Invocation } from '../context.ts'
 import { parseDirectory, parseRevision, wholeNumber } from '../option-values.ts'
 import { describeSnapshot, openSeekable, recognize } from '../etcd-snapshot-file.ts'
 import { UsageError } from '../failure.ts'
-import { followed, syncPath } from '../files.ts'
+import { resolveLink, syncPath } from '../files.ts'
 import { globalOptions } from '../global-options.ts'
 import { type Progress, showProgress } from '../progress.ts'
 import { interruptible } from '../signals.ts'
@@ -426,7 +426,7 @@ class EmptyDirectory {
    */
   static async take(name: string): Promise<EmptyDirectory> {
     const path = resolve(name)
-    const real = await followed(path)
+    const real = await resolveLink(path)
     let names: string[]
     let made: string | undefined
     try {

@@ -8,7 +8,7 @@ import { ENDPOINTS_ADVICE, ExitCode } from '../failure.ts'
 import { type Column, columnsOf, healthCell, isNumeric, troubles } from '../node-table.ts'
 import { colours, type Colours, drawTable, UNPAINTED, wrap } from '../terminal.ts'
 import { printTable, withClient } from '../with-client.ts'
-import { followInWords, followOf } from '../follow-status.ts'
+import { followInWords, followStatusOf } from '../follow-status.ts'
 
 /** A node that does not answer within this time counts as unreachable. */
 const LONGEST_WAIT_MS = 2000
@@ -33,7 +33,7 @@ export function addStatus(program: Command, invocation: Invocation): void {
       const lines = (notes: readonly string[], colour: keyof Colours) =>
         notes.flatMap((note) => wrap(paint.plain(note), width)).map((line) => paint[colour](line))
       const archive = archiveOf(status)
-      const follow = followOf(status)
+      const follow = followStatusOf(status)
       const words = [
         ...tables.map((columns) => tableOf(columns, paint)),
         ...lines([...troubles(status), ...expiring(status), ...strays(status)], 'bad'),

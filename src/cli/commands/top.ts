@@ -61,8 +61,8 @@ export function addTop(program: Command, invocation: Invocation): void {
 
 /** Returns a function that asks for the status. If all endpoints die, it asks the other members that they have named. */
 function observer({ client, options, invocation }: Call): () => Promise<ClusterStatus> {
-  const { tls, login, isPatient } = options
-  const timeoutMs = isPatient ? options.timeoutMs : EVERY_MS
+  const { tls, login, isTimeoutGiven } = options
+  const timeoutMs = isTimeoutGiven ? options.timeoutMs : EVERY_MS
   let members: string[] = []
   return async () => {
     const status = await client.status({ timeoutMs })

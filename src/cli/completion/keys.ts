@@ -20,8 +20,8 @@ export async function keysFor(
 ): Promise<string[]> {
   if (words.includes('--hex') || words.includes('--base64')) return []
   program.parseOptions([...words])
-  const { endpoints, tls, login, isPatient, timeoutMs: givenMs } = globalOptions(program, context.env)
-  const timeoutMs = isPatient ? givenMs : KEYS_MS
+  const { endpoints, tls, login, isTimeoutGiven, timeoutMs: givenMs } = globalOptions(program, context.env)
+  const timeoutMs = isTimeoutGiven ? givenMs : KEYS_MS
   const client = context.shellClient ?? (await context.connect({ endpoints, timeoutMs, tls, login }))
   try {
     // A stale read needs no leader.

@@ -7,7 +7,7 @@ import { keyString } from '../../wire/transaction.ts'
 import type { KeyEntry } from '../../wire/types.ts'
 import type { ConsoleCaller, ConsoleParts, Methods } from '../method.ts'
 import { bytesIn, keyIn, keyValueOf, leasesIn, revisionIn, stateOf } from './fields.ts'
-import { ConsoleStore, treeOf } from './store.ts'
+import { ConsoleStore, prefixRange } from './store.ts'
 import { type Folder, type KeyState, PAGE_ROWS } from './types.ts'
 
 /** A search reads this many keys before other work gets a turn. */
@@ -39,7 +39,7 @@ export function browsingMethods({
 
   async function count(caller: ConsoleCaller, prefix: Uint8Array): Promise<number> {
     let sum = 0
-    for (const range of readable(caller, treeOf(prefix))) {
+    for (const range of readable(caller, prefixRange(prefix))) {
       // Asks the index directly if it can. Otherwise an open tab would show in the metrics as a read a second for each folder.
       const query = { ...WHOLE_RANGE, ...range, countOnly: true }
       const found = replica.machine.isBusy ? undefined : replica.machine.readRange(query, 0, 1024).advance(0)
@@ -50,7 +50,7 @@ export function browsingMethods({
   }
 
   async function summary(caller: ConsoleCaller, prefix: Uint8Array) {
-    const tree = treeOf(prefix)
+    const tree = prefixRange(prefix)
     return {
       total: await count(caller, prefix),
       isRestricted: !may(caller, 'read', tree),
@@ -66,7 +66,7 @@ export function browsingMethods({
     query: Partial<RangeQuery>,
   ): AsyncGenerator<KeyEntry[]> {
     let from = start
-    for (const range of readable(caller, treeOf(prefix))) {
+    for (const range of readable(caller, prefixRange(prefix))) {
       if (Buffer.compare(from, range.from) < 0) from = range.from
       while (range.to === undefined || Buffer.compare(from, range.to) < 0) {
         const { entries, more } = await store.range(caller, { ...query, from, to: range.to, keysOnly: true })

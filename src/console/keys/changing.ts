@@ -6,7 +6,7 @@ import { keyString, stepResultsOf } from '../../wire/transaction.ts'
 import type { Condition, Put, Step } from '../../wire/types.ts'
 import type { ConsoleCaller, ConsoleParts, Methods } from '../method.ts'
 import { bytesIn, keyIn, keyValueOf, revisionIn, valueIn } from './fields.ts'
-import { ConsoleStore, treeOf } from './store.ts'
+import { ConsoleStore, prefixRange } from './store.ts'
 
 /** A copy writes at most this many keys at once. */
 const KEYS_IN_PART = 2500
@@ -59,14 +59,14 @@ export function changingMethods({
 
     async countTree(request, caller) {
       const { count, revision } = await store.range(caller, {
-        ...treeOf(keyIn(request, 'prefix')),
+        ...prefixRange(keyIn(request, 'prefix')),
         countOnly: true,
       })
       return { count, revision }
     },
 
     async deleteTree(request, caller) {
-      const tree = treeOf(keyIn(request, 'prefix'))
+      const tree = prefixRange(keyIn(request, 'prefix'))
       const later = revisionIn(request, 'revision') + 1
       const added = await store.range(caller, {
         ...tree,
@@ -93,11 +93,11 @@ export function changingMethods({
       if (isInTree(to))
         throw new InvalidArgumentError('the new prefix begins with the old one: choose one outside of it')
       if (from.length === 0) {
-        const { count } = await store.range(caller, { ...treeOf(to), countOnly: true })
+        const { count } = await store.range(caller, { ...prefixRange(to), countOnly: true })
         if (count > 0) throw occupied()
       } else if (!isInTree(from)) throw new InvalidArgumentError('"from" must begin with the prefix')
 
-      const rest = { ...treeOf(prefix), ...(from.length > 0 && { from }), limit: KEYS_IN_PART }
+      const rest = { ...prefixRange(prefix), ...(from.length > 0 && { from }), limit: KEYS_IN_PART }
       const { entries, more } = await store.range(caller, rest, revision)
       const puts: Put[] = []
       let room = config.maxRequestBytes / 2

@@ -18,7 +18,7 @@ import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
 const PATIENCE_MS = 3000
 
 /** The range of all keys with a prefix. */
-export function treeOf(prefix: Uint8Array): KeyRange {
+export function prefixRange(prefix: Uint8Array): KeyRange {
   return { from: prefix, to: prefixEnd(prefix) }
 }
 

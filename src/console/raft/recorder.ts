@@ -127,7 +127,7 @@ export class RecordingNode extends RaftNode {
     else if (leader !== undefined) this.#record({ type: role, term, node, other: leader })
   }
 
-  /** The leader of `term` is there after all. Doubts about it are no part of the next election, whenever that comes. */
+  /** The leader of `term` is alive after all. Forgets the pre-votes against it, which do not belong to the next election. */
   #forgetAfter(term: number): void {
     for (const [key, event] of this.#events) if (event.term > term) this.#events.delete(key)
     this.#newestTerm = term

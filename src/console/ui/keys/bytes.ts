@@ -40,7 +40,7 @@ export function fromHex(text: string): Bytes | undefined {
 }
 
 /** Writes a key for people, with `\xff` for bytes that are no visible text. No two keys have the same name. */
-export function nameOf(key: Bytes): string {
+export function escapeKey(key: Bytes): string {
   const escaped = (bytes: Bytes): string => hexOf(bytes, '\\x')
   return key
     .replace(/\\(?=x[\da-fA-F]{2})/g, escaped)
@@ -48,7 +48,7 @@ export function nameOf(key: Bytes): string {
     .replace(INVISIBLE, (character) => escaped(bytesOf(character)))
 }
 
-/** The inverse of `nameOf`. */
-export function keyOf(name: string): Bytes {
+/** The inverse of `escapeKey`. */
+export function unescapeKey(name: string): Bytes {
   return bytesOf(name).replace(/\\x([\da-fA-F]{2})/g, (_, pair: string) => fromHex(pair)!)
 }

@@ -4,7 +4,7 @@ import type { CallError } from '../calls.ts'
 import { Dialog, Problem } from '../components.tsx'
 import type { Equivalent } from './commands.ts'
 
-/** The ends of a dialog that changes keys. */
+/** The ways in which a dialog that changes keys can close. */
 export interface Ending {
   /** Keys were changed, as the message says. */
   readonly onDone: (message: string) => void

@@ -1,7 +1,7 @@
 import { useState } from 'preact/hooks'
 import type { KeyValue } from '../../keys/types.ts'
 import { call } from '../calls.ts'
-import { nameOf } from './bytes.ts'
+import { escapeKey } from './bytes.ts'
 import { deleteCommand } from './commands.ts'
 import { Confirm, type Ending } from './confirm.tsx'
 import { Difference } from './difference.tsx'
@@ -27,7 +27,8 @@ export function DeleteKey({ seen: first, ...ending }: Ending & { seen: KeyValue 
       run={run}
     >
       <p>
-        This deletes <code>{nameOf(seen.key)}</code>. Its value stays in the history until that is compacted.
+        This deletes <code>{escapeKey(seen.key)}</code>. Its value stays in the history until that is
+        compacted.
       </p>
       {seen !== first && (
         <>

@@ -1,7 +1,7 @@
 import { useEffect, useMemo, useState } from 'preact/hooks'
 import type { Bytes, KeyValue } from '../../keys/types.ts'
 import { call } from '../calls.ts'
-import { bytesOf, fromHex, hexOf, keyOf, nameOf, textOf } from './bytes.ts'
+import { bytesOf, fromHex, hexOf, unescapeKey, escapeKey, textOf } from './bytes.ts'
 import { saveCommand } from './commands.ts'
 import { Confirm, type Ending } from './confirm.tsx'
 import { Difference } from './difference.tsx'
@@ -29,10 +29,10 @@ interface Draft {
 
 /** A dialog that sets a key, if it is still as it was seen. Otherwise it shows both versions, and asks again. */
 export function Editor({ title, name, isNew, value: original, seen: first, ...ending }: EditorProps) {
-  const [typedName, setName] = useState(nameOf(name))
+  const [typedName, setName] = useState(escapeKey(name))
   const [draft, setDraft] = useState(() => draftOf(original))
   const [lastConflict, setConflict] = useState<{ key: Bytes; current: KeyValue | undefined }>()
-  const key = keyOf(typedName)
+  const key = unescapeKey(typedName)
   const conflict = lastConflict?.key === key ? lastConflict : undefined
   const seen = conflict ? conflict.current : first
   const stored = useMemo(() => atob(seen?.base64 ?? ''), [seen])

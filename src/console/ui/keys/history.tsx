@@ -2,7 +2,7 @@ import { useLayoutEffect, useState } from 'preact/hooks'
 import type { Bytes, KeyValue } from '../../keys/types.ts'
 import { useCall } from '../calls.ts'
 import { Problem } from '../components.tsx'
-import { nameOf } from './bytes.ts'
+import { escapeKey } from './bytes.ts'
 import { Difference } from './difference.tsx'
 import { POLL_MS } from './live.ts'
 import { Choice, Value } from './value.tsx'
@@ -63,7 +63,7 @@ function Change({ name, revision, current, onRestore }: HistoryProps & { revisio
   const { answer, error } = useCall('keyChange', { key: name, revision })
   const [view, setView] = useState('Difference')
   const { before, after } = answer ?? {}
-  // Of a deletion, people want the value that was lost.
+  // For a deletion, people want the value that was lost.
   const entry = after ?? before
   if (entry === undefined) return <Problem error={error} />
   const isComparable = before !== undefined || entry.version === 1
@@ -85,7 +85,7 @@ function Change({ name, revision, current, onRestore }: HistoryProps & { revisio
           label={`Change at revision ${revision}`}
         />
       ) : (
-        <Value value={atob(entry.base64)} fileName={`${nameOf(name)}.${entry.modRevision}`} />
+        <Value value={atob(entry.base64)} fileName={`${escapeKey(name)}.${entry.modRevision}`} />
       )}
     </div>
   )

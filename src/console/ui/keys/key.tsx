@@ -1,7 +1,7 @@
 import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
 import type { Bytes, KeyValue } from '../../keys/types.ts'
 import { Problem } from '../components.tsx'
-import { nameOf } from './bytes.ts'
+import { escapeKey } from './bytes.ts'
 import { DeleteKey } from './delete-key.tsx'
 import { Editor } from './editor.tsx'
 import { History } from './history.tsx'
@@ -29,7 +29,7 @@ export function KeyView({
   const heading = useRef<HTMLHeadingElement>(null)
   // Spares the keyboard the rest of the list.
   useLayoutEffect(() => heading.current?.focus(), [])
-  const name = nameOf(place.key)
+  const name = escapeKey(place.key)
   const isHistory = place.view === 'history'
   const restore = ({ modRevision, base64 }: KeyValue): void =>
     edit({ title: `Restore the value of revision ${modRevision}`, value: atob(base64), seen: entry })

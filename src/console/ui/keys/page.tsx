@@ -1,7 +1,7 @@
 import './keys.css'
 import { useLayoutEffect, useState } from 'preact/hooks'
 import type { PageProps } from '../route.ts'
-import { keyOf, nameOf } from './bytes.ts'
+import { unescapeKey, escapeKey } from './bytes.ts'
 import { Editor } from './editor.tsx'
 import { KeyView } from './key.tsx'
 import { linkTo, type Place, placeOf } from './place.ts'
@@ -49,12 +49,12 @@ function Search({ place }: { place: Place }) {
   const [prefix, setPrefix] = useState('')
   const [part, setPart] = useState('')
   useLayoutEffect(() => {
-    setPrefix(nameOf(place.prefix))
-    setPart(nameOf(place.part))
+    setPrefix(escapeKey(place.prefix))
+    setPart(escapeKey(place.part))
   }, [place.prefix, place.part])
   const search = (event: Event): void => {
     event.preventDefault()
-    location.assign(linkTo({ prefix: keyOf(prefix), part: keyOf(part) }))
+    location.assign(linkTo({ prefix: unescapeKey(prefix), part: unescapeKey(part) }))
   }
   return (
     <form class="keys-search" role="search" onSubmit={search}>

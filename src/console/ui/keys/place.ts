@@ -1,6 +1,6 @@
 import type { Bytes } from '../../keys/types.ts'
 import { href } from '../route.ts'
-import { keyOf, nameOf } from './bytes.ts'
+import { unescapeKey, escapeKey } from './bytes.ts'
 
 /** The state of the page that is in its address, so that links and the back button work. An empty field is not set. */
 export interface Place {
@@ -17,7 +17,7 @@ export interface Place {
 
 /** Reads an address. */
 export function placeOf(params: URLSearchParams): Place {
-  const field = (name: keyof Place): Bytes => keyOf(params.get(name) ?? '')
+  const field = (name: keyof Place): Bytes => unescapeKey(params.get(name) ?? '')
   return {
     prefix: field('prefix'),
     part: field('part'),
@@ -30,7 +30,7 @@ export function placeOf(params: URLSearchParams): Place {
 /** Writes an address. */
 export function linkTo(place: Partial<Place>): string {
   const fields = Object.entries(place).filter(([, bytes]) => bytes !== '')
-  return href('keys', Object.fromEntries(fields.map(([name, bytes]) => [name, nameOf(bytes)])))
+  return href('keys', Object.fromEntries(fields.map(([name, bytes]) => [name, escapeKey(bytes)])))
 }
 
 /** The part of a key up to and including its last slash. */

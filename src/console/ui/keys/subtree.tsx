@@ -3,7 +3,7 @@ import type { AnswerOf } from '../../api.ts'
 import type { Bytes } from '../../keys/types.ts'
 import { call, useCall } from '../calls.ts'
 import { Problem } from '../components.tsx'
-import { keyOf, nameOf } from './bytes.ts'
+import { unescapeKey, escapeKey } from './bytes.ts'
 import { copyTreeCommand, deleteTreeCommand } from './commands.ts'
 import { Confirm, type Ending } from './confirm.tsx'
 import { counted } from './words.ts'
@@ -29,7 +29,8 @@ export function DeleteTree({ prefix, ...ending }: Ending & { prefix: Bytes }) {
       run={run}
     >
       <p>
-        This deletes the <strong>{keys}</strong> with the prefix <code>{nameOf(prefix)}</code>, all at once.
+        This deletes the <strong>{keys}</strong> with the prefix <code>{escapeKey(prefix)}</code>, all at
+        once.
       </p>
       {hasGrown && (
         <p class="notice warn" role="alert">
@@ -47,7 +48,7 @@ export function CopyTree({ prefix, onDone, onClose }: Ending & { prefix: Bytes }
   const [name, setName] = useState('')
   const [progress, setProgress] = useState(0)
   const isCancelled = useRef(false)
-  const to = keyOf(name)
+  const to = unescapeKey(name)
   const keys = tree ? counted(tree.count, 'key') : 'keys'
   const run = async (): Promise<string | undefined> => {
     let copied = 0
@@ -78,7 +79,7 @@ export function CopyTree({ prefix, onDone, onClose }: Ending & { prefix: Bytes }
       onClose={close}
     >
       <p>
-        This copies the <strong>{keys}</strong> with the prefix <code>{nameOf(prefix)}</code>. No key is
+        This copies the <strong>{keys}</strong> with the prefix <code>{escapeKey(prefix)}</code>. No key is
         replaced, and the copies have no leases.
       </p>
       <label class="keys-field">
@@ -93,7 +94,7 @@ export function CopyTree({ prefix, onDone, onClose }: Ending & { prefix: Bytes }
       </label>
       {to !== '' && (
         <p class="muted">
-          <code>{nameOf(prefix)}example</code> becomes <code>{name}example</code>.
+          <code>{escapeKey(prefix)}example</code> becomes <code>{name}example</code>.
         </p>
       )}
       {progress > 0 && (

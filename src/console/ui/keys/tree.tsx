@@ -1,7 +1,7 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
 import type { Bytes, KeyPage } from '../../keys/types.ts'
 import { Problem } from '../components.tsx'
-import { nameOf } from './bytes.ts'
+import { escapeKey } from './bytes.ts'
 import { useKeyPage, useLeaseTimes } from './live.ts'
 import { folderOf, linkTo, type Place } from './place.ts'
 import { CopyTree, DeleteTree } from './subtree.tsx'
@@ -99,7 +99,7 @@ function Path({ prefix }: { prefix: Bytes }) {
     <nav class="keys-path keys-grow" aria-label="Path">
       <a href={linkTo({})}>All keys</a>
       {steps.map(({ 0: step, index }) => (
-        <a href={linkTo({ prefix: prefix.slice(0, index) + step })}>{nameOf(step)}</a>
+        <a href={linkTo({ prefix: prefix.slice(0, index) + step })}>{escapeKey(step)}</a>
       ))}
     </nav>
   )
@@ -120,7 +120,7 @@ function Rows({ rows, place }: { rows: KeyPage['rows']; place: Place }) {
       {rows.map((row) => {
         const isFolder = 'count' in row
         const figure = isFolder ? counted(row.count, 'key') : `rev ${row.modRevision}`
-        const name = nameOf(row.key.slice(shared) || row.key)
+        const name = escapeKey(row.key.slice(shared) || row.key)
         return (
           <li key={row.key}>
             <a
