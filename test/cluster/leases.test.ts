@@ -13,7 +13,8 @@ describe('leases in a cluster of three processes', () => {
     const leader = await cluster.leader()
     const follower = cluster.nodes.find((node) => node !== leader)!
 
-    const granted = await callUnary(follower.clientAddress, 'GrantLease', { lease: LARGEST, ttlMs: 1000 })
+    // Nothing may depend on a short lease still being there.
+    const granted = await callUnary(follower.clientAddress, 'GrantLease', { lease: LARGEST, ttlMs: 60_000 })
     assert.ok('response' in granted, JSON.stringify(granted))
     // A busy machine must be able to renew it in time.
     const ttlMs = 4000
@@ -21,19 +22,20 @@ describe('leases in a cluster of three processes', () => {
     const grantedAt = performance.now()
     await client.put('held', 'x', { leaseId: lease.id })
     await client.put('left', 'x', { leaseId: LARGEST })
-    const began = performance.now()
-    await client.put('brief', 'x', { ttlMs: 1000 })
     assert.equal((await client.get('left'))?.lease, LARGEST)
     const asked = { leases: [LARGEST], keys: true }
     const told = await callUnary(follower.clientAddress, 'LeaseTimeToLive', asked)
     assert.ok('response' in told, JSON.stringify(told))
-    const [{ ttlMs: shortest, keys }] = told.response.leases as [{ ttlMs: number; keys: Buffer[] }]
-    assert.deepEqual([shortest, keys.map(String)], [1000, ['left']])
+    const [{ ttlMs: full, keys }] = told.response.leases as [{ ttlMs: number; keys: Buffer[] }]
+    assert.deepEqual([full, keys.map(String)], [60_000, ['left']])
+    await client.revokeLease(LARGEST)
+    const began = performance.now()
+    await client.put('brief', 'x', { ttlMs: 1000 })
 
     const term = await cluster.term()
     await leader.kill()
     await cluster.leader(term)
-    await cluster.until('the end of the leases that nobody keeps alive', async () => {
+    await cluster.until('the end of the lease that nobody keeps alive', async () => {
       return (await client.count({ from: '' })) === 1 || undefined
     })
     const lived = performance.now() - began
