@@ -11,7 +11,7 @@ import { FIRST_STATE } from '../../src/storage/data-directory.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { LevelStateStore } from '../../src/storage/state/level-state-store.ts'
 import { balsa, balsaIn, realWorld } from '../cli/support/balsa.ts'
-import { startLiveNode } from '../support/live-cluster.ts'
+import { LiveCluster, startLiveNode } from '../support/live-cluster.ts'
 import { run } from '../support/programs.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { until } from '../support/until.ts'
@@ -120,6 +120,26 @@ describe('restoring a snapshot of etcd', () => {
     const state = await stateIn(one)
     assert.equal(state.revision, 9 + 2 ** 40)
     assert.deepEqual(await stateIn(other), state)
+  })
+
+  it('lets every node read the newest revision of a snapshot that was compacted up to it', async () => {
+    const [file, dir] = [join(temporaryFolder(), 'compacted.db'), join(temporaryFolder(), 'new')]
+    {
+      await using node = await startLiveNode()
+      const at = ['--endpoints', node.clientAddress]
+      for (const line of ['put a 1', 'put a 2', 'compact 3', `backup ${file} --format etcd`])
+        assert.equal((await balsa(...line.split(' '), ...at)).exitCode, 0)
+    }
+    await balsa('restore', file, '--final', '--dir', dir, '--cluster-name', 'moved')
+    await using cluster = await LiveCluster.start(dir, 3, 'moved')
+    await cluster.client.get('a')
+    for (const address of cluster.addresses) {
+      using ask = byGrpc(address)
+      const read = async (revision: number) =>
+        JSON.stringify(await ask('KV.Range', { key: b('a'), revision }))
+      assert.match(await read(3), /"version":"2"/)
+      assert.match(await read(2), /has been compacted/)
+    }
   })
 
   const whole = recorded('3.7')

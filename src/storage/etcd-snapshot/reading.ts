@@ -82,12 +82,13 @@ export async function readEtcdSnapshot(
       numberIn(bolt.get('meta', 'scheduledCompactRev')),
       numberIn(bolt.get('meta', 'finishedCompactRev')),
     )
+    const leases = Array.from(bolt.entries('lease'), leaseOf)
     return {
       ...(await checkedHistory(bolt, compactedRevision, (bytes) => report((size + bytes) / 2))),
       name,
       sha256,
       compactedRevision,
-      leases: Array.from(bolt.entries('lease'), leaseOf),
+      leases,
       users: Array.from(bolt.entries('authUsers'), ({ value }) => storedUser.decode(value)),
       roles: Array.from(bolt.entries('authRoles'), ({ value }) => storedRole.decode(value)),
       authEnabled: bolt.get('auth', 'authEnabled')?.[0] === 1,
@@ -177,6 +178,10 @@ function changeOf(entry: BoltEntry): EtcdChange | undefined {
 }
 
 function leaseOf({ key, value }: BoltEntry): StoredLease {
+  if (key.length === 8 && key.readBigInt64BE() < 0n)
+    throw new MalformedError(
+      `lease ${key.readBigInt64BE()} has a negative ID, so revoke it and compact etcd first`,
+    )
   const lease = storedLease.decode(value)
   if (
     lease.id === 0n ||
