@@ -74,7 +74,9 @@ export class Replay {
         const lease = leases.find(id)
         if (lease?.size === 0) leases.remove(lease)
       }
-      if (record.rights !== undefined) rights = Rights.decode(record.rights)
+      // A base may have newer rights than the records of its revision.
+      const recorded = record.rights && Rights.decode(record.rights)
+      if (recorded && recorded.table.changes >= rights.table.changes) rights = recorded
     }
     store.revision = revision
     store.rights = rights

@@ -9,6 +9,7 @@ import { encodeExpiry } from '../../src/wire/expiry.ts'
 import { encodeRecovery } from '../../src/wire/fast-writes.ts'
 import { type MirroringChange, mirroringChange } from '../../src/wire/mirroring.ts'
 import { EMPTY_RECORD, type RevisionRecord } from '../../src/wire/revision-record.ts'
+import { rightsTable } from '../../src/wire/rights.ts'
 import {
   bytes,
   changesOf,
@@ -75,6 +76,17 @@ describe('a replay', () => {
     succeeded(replay(replica, ...parts, recordOf(4, 'd')))
     assert.deepEqual(historyOf(replica.machine), ['2 a', '3 b', '3 c', '4 d'])
     assert.equal(reasonOf(mirror(replica, FOLLOW)), 'INVALID_REQUEST')
+  })
+
+  it('keeps rights that are newer than those of a record', async () => {
+    const replica = await Replica.create()
+    const withRole = (name: string, changes: number): RevisionRecord => ({
+      ...{ ...EMPTY_RECORD, revision: 1 },
+      rights: rightsTable.encode({ enabled: false, users: [], roles: [{ name, permissions: [] }], changes }),
+    })
+    succeeded(replay(replica, withRole('new', 2)))
+    succeeded(replay(replica, withRole('old', 1)))
+    assert.equal(replica.machine.rights.table.roles[0]?.name, 'new')
   })
 
   it('gives the same state however its records fall into entries', async () => {
