@@ -46,6 +46,7 @@ export const REASONS = Object.freeze({
   LEARNER_NOT_READY: 'UNAVAILABLE',
   CLUSTER_AT_RISK: 'UNAVAILABLE',
   READ_ONLY: 'PERMISSION_DENIED',
+  NOT_ARCHIVED: 'RESOURCE_EXHAUSTED',
 } as const satisfies Readonly<Record<string, ErrorCode>>)
 
 export type ErrorReason = keyof typeof REASONS

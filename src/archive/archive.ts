@@ -81,8 +81,14 @@ export class Archive {
   /**
    * Reads the records that lead from the state at revision `from` to that at `to`, each once and in order. Of `from` itself, these
    * are only the records without changes. Throws DamagedDataError if some are missing.
+   *
+   * @param fromMs the time of the state at `from`. Damage to an older segment that ends there does not matter
    */
-  async *records(from: number, to: number): AsyncGenerator<RevisionRecord> {
+  async *records(from: number, to: number, fromMs = 0): AsyncGenerator<RevisionRecord> {
+    const read = (segment: Segment): AsyncGenerator<RevisionRecord, undefined> => {
+      const records = this.readSegment(segment)
+      return segment.last === from && segment.timeMs < fromMs ? unlessDamaged(records) : records
+    }
     let next = from
     // Segments may be merged while they are listed or read. A new listing shows where their records went.
     for (let listings = 1; ; listings++) {
@@ -96,7 +102,7 @@ export class Archive {
       }
       const segments = catalog.segments.filter(({ first, last }) => last >= next && first - 1 <= to)
       try {
-        for await (const records of revisionsIn(segments, (segment) => this.readSegment(segment))) {
+        for await (const records of revisionsIn(segments, read)) {
           const { revision } = records[0]!
           if (revision > to) return
           if (revision < next) continue
@@ -125,6 +131,16 @@ export async function clustersIn(store: ObjectStore): Promise<Archive[]> {
     if ((await archive.catalog()).bases.length > 0) archives.push(archive)
   }
   return archives
+}
+
+async function* unlessDamaged(
+  records: AsyncIterable<RevisionRecord>,
+): AsyncGenerator<RevisionRecord, undefined> {
+  try {
+    yield* records
+  } catch (error) {
+    if (!(error instanceof DamagedDataError)) throw error
+  }
 }
 
 /** Errors reach whoever reads the result, so the callback has nothing to do. */

@@ -32,7 +32,7 @@ export function isBaseDue({ bases, segments }: Catalog, nowMs: number, keepMs: n
   )
 }
 
-/** Merges the small segments of each past minute, and later those of each past hour. */
+/** Merges the small segments of each past minute, and later those of each past hour. In the end, throws the newest damage. */
 export async function mergeSegments(archive: Archive, nowMs: number): Promise<void> {
   const failures: unknown[] = []
   for (const run of runsOf(await archive.catalog(), nowMs)) {
@@ -47,7 +47,7 @@ export async function mergeSegments(archive: Archive, nowMs: number): Promise<vo
       else if (!(error instanceof MissingObjectError)) throw error
     }
   }
-  if (failures.length > 0) throw failures[0]
+  if (failures.length > 0) throw failures.at(-1)
 }
 
 /** Finds the runs of small segments that belong to one past period and have no gap. */

@@ -90,6 +90,10 @@ const BY_REASON: Readonly<Record<ErrorReason, EtcdError | undefined>> = Object.f
   LEARNER_NOT_READY: errors.learnerNotReady,
   CLUSTER_AT_RISK: errors.unhealthy,
   READ_ONLY: error(FAILED_PRECONDITION, 'this cluster follows another one and is read-only'),
+  NOT_ARCHIVED: error(
+    FAILED_PRECONDITION,
+    'the archive still needs this history: see `balsa archive status`',
+  ),
 })
 
 /**

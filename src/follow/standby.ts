@@ -92,10 +92,16 @@ export class Standby {
     const { replica, clusterId, config, clock, logger } = this.#parts
     // It would stand in the log, and in every status.
     if (source.includes('@')) return invalid(`an address has no user or password: ${CREDENTIALS}`)
+    const { archive, following } = replica.machine.mirroring
+    // Its base would be that of an empty cluster, from which no changes lead to the source's revisions.
+    if (archive !== undefined && following === undefined)
+      return invalid(
+        'a standby must follow before it archives: run `balsa archive stop`, follow, and start the archive again',
+      )
     let opened: Source | undefined
     let head: Head
     try {
-      opened = await openSource(source, replica.machine.mirroring.following?.prefix ?? prefix, config, clock)
+      opened = await openSource(source, following?.prefix ?? prefix, config, clock)
       head = await recognise(opened, replica.machine)
     } catch (error) {
       const message = `cannot follow ${source}: ${inWords(error)}`

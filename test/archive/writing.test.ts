@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict'
-import { mkdirSync, readdirSync, renameSync, symlinkSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readdirSync, renameSync, rmSync, symlinkSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { Archive } from '../../src/archive/archive.ts'
 import { spansOf } from '../../src/archive/catalog.ts'
+import { inTurn } from '../../src/archive/stores/file-calls.ts'
 import { openStore } from '../../src/archive/stores/open.ts'
 import { archiveOf } from '../../src/cli/archive-status.ts'
 import { BalsaClient } from '../../src/client/client.ts'
@@ -14,7 +15,13 @@ import type { RevisionRecord } from '../../src/wire/revision-record.ts'
 import { rightsTable } from '../../src/wire/rights.ts'
 import { setArchiveMethod } from '../../src/wire/services.ts'
 import { fakeWorld } from '../cli/support/fake-context.ts'
-import { allFeatures, LiveCluster, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
+import {
+  allFeatures,
+  LiveCluster,
+  type LiveNode,
+  type Settings,
+  startLiveNode,
+} from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { until } from '../support/until.ts'
 
@@ -80,8 +87,9 @@ describe('the archive of one node', () => {
   let client: BalsaClient
   const run = (...args: string[]) => balsa(node.clientAddress, ...args)
   const put = async (key: string, value = 'v') => (await client.put(key, value)).revision
-  async function start(): Promise<void> {
-    node = await startLiveNode({ data })
+  const log: string[] = []
+  async function start(settings: Settings = {}): Promise<void> {
+    node = await startLiveNode({ data, ...settings }, { write: (line) => void log.push(line) })
     client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 30_000 })
     await allFeatures([node])
   }
@@ -89,7 +97,7 @@ describe('the archive of one node', () => {
     await client.close()
     await node.stop()
   }
-  before(start)
+  before(() => start())
   after(stop)
 
   it('does not start at a target that cannot be used', async () => {
@@ -147,16 +155,62 @@ describe('the archive of one node', () => {
     )
   })
 
-  it('names the revisions that were compacted too early, and goes on from a new base', async () => {
+  it('keeps the cluster from becoming a standby, whose changes would not fit its base', async () => {
+    assert.match(await run('follow', node.clientAddress), /^2 .*must follow before it archives/)
+  })
+
+  it('has the changes before a client compacts them, and refuses that while the target is away', async () => {
+    await run('archive', 'start', target.path, '--archive-lag', '1h')
+    await caughtUp(client)
+    const first = await put('brief')
+    await client.delete('brief')
+    await client.compact(first + 1)
+    assert.deepEqual(keysIn(await archived(client, first - 1, first + 1)), ['brief', 'brief'])
+
     target.become('away')
-    const lost = await put('lost')
-    const kept = await put('kept')
+    await put('waiting')
+    const revision = await put('waiting')
+    await assert.rejects(client.compact(revision), { reason: 'NOT_ARCHIVED' })
+    const byEtcd = () =>
+      fetch(`http://${node.clientAddress}/v3/kv/compaction`, {
+        method: 'POST',
+        body: JSON.stringify({ revision }),
+      })
+    assert.match(await (await byEtcd()).text(), /the archive still needs this history/)
+    target.become('first')
+    assert.equal((await byEtcd()).status, 200)
+    await run('archive', 'start', target.path, '--archive-lag', '100ms')
+    assert.deepEqual(keysIn(await archived(client, first + 1, revision)), ['waiting', 'waiting'])
+  })
+
+  it('tells of a target that hangs, although no call fails', async () => {
+    await run('log-level', 'error')
+    let release = (): void => {}
+    const hanging = inTurn(target.path, () => new Promise<void>((resolve) => (release = resolve)))
+    await put('hung')
+    try {
+      await until('the log to tell', () => log.some((line) => line.includes('the archive stays behind')))
+      assert.match(await run('archive', 'status'), /^3 .* behind/)
+    } finally {
+      release()
+    }
+    await hanging
+    await caughtUp(client)
+  })
+
+  it('names the revisions that were compacted for lack of space, and goes on from a new base', async () => {
+    await stop()
+    target.become('away')
+    await start({ maxHistoryBytes: '1MiB', autoCompaction: 'off' })
+    const lost = await put('lost', 'v'.repeat(1_200_000))
+    await put('lost', 'w'.repeat(1_200_000))
+    const kept = await put('lost')
     await client.compact(kept)
     await stop()
     target.become('first')
     await start()
     await caughtUp(client, kept)
-    assert.match(await run('archive', 'status'), new RegExp(`Revisions ${lost} to ${lost} are missing`))
+    assert.match(await run('archive', 'status'), new RegExp(`Revisions ${lost} to ${kept - 1} are missing`))
   })
 
   it('begins again at a target that was emptied', async () => {
@@ -166,6 +220,24 @@ describe('the archive of one node', () => {
     await statusWhen(client, ({ error }) => error !== '')
     target.become('empty')
     await until('a new base', async () => spansOf(await archive.catalog()).at(-1)?.last === revision)
+  })
+
+  it('writes a new base when it finds a damaged segment', async () => {
+    for (const key of ['m', 'n']) await caughtUp(client, await put(key))
+    const archive = await caughtUp(client)
+    const { segments } = await archive.catalog()
+    const paths = segments.map(({ name }) => join(target.path, name))
+    truncateSync(paths.at(-1)!, 40)
+    // Segments are read when they are merged, once their minute is over.
+    const aged = paths.map((path) => path.replace(/-\d{13}-/, '-1700000000000-'))
+    await inTurn(target.path, async () => paths.forEach((path, i) => renameSync(path, aged[i]!)))
+    await until(
+      'a new base',
+      async () => (await archive.catalog()).bases.at(-1)!.revision === segments.at(-1)!.last,
+    )
+    await statusWhen(client, ({ error }) => error.includes('is damaged'))
+    assert.match(await run('archive', 'verify', '--revision', `${segments.at(-1)!.last}`), /^0 /)
+    rmSync(aged.at(-1)!)
   })
 
   it('records users and rights, and lets only root stop it', async () => {

@@ -21,7 +21,9 @@ import { readAt, Replica } from '../kv/support.ts'
 type Wanted = readonly [code: number, message: string]
 
 /** The errors that etcd 3.7 has for Balsa's reasons. */
-const WANTED: Readonly<Record<Exclude<ErrorReason, 'INVALID_REQUEST' | 'READ_ONLY'>, Wanted>> = {
+const WANTED: Readonly<
+  Record<Exclude<ErrorReason, 'INVALID_REQUEST' | 'NOT_ARCHIVED' | 'READ_ONLY'>, Wanted>
+> = {
   REQUEST_TOO_LARGE: [3, 'etcdserver: request is too large'],
   FUTURE_REVISION: [11, 'etcdserver: mvcc: required revision is a future revision'],
   KEY_NOT_FOUND: [3, 'etcdserver: key not found'],

@@ -141,11 +141,12 @@ describe('compaction by the leader', () => {
       compactionTarget: (policy: RetentionPolicy) =>
         policy.historyMs === Infinity ? undefined : machine.target,
     }
-    const limit = { policy: { ...settings, maxIndexBytes: Infinity, ...overrides }, check() {} }
+    const limit = { policy: { ...settings, maxIndexBytes: Infinity, ...overrides }, isLow: false, check() {} }
     const state = { machine: machine as unknown as StateMachine }
     return {
       clock,
       machine,
+      limit,
       schedule: new CompactionSchedule(state, clock, limit, { ...settings, ...overrides }),
     }
   }
@@ -210,6 +211,16 @@ describe('compaction by the leader', () => {
     assert.equal(compaction.due(), 4)
     forced = 6
     assert.equal(compaction.due(), 6)
+  })
+
+  it('does not wait for the archive while a disk is nearly full', async () => {
+    const { clock, limit, schedule: compaction } = schedule()
+    compaction.archived = () => 4
+    await clock.advance(COMPACTION_INTERVAL_MS)
+    assert.equal(compaction.canWait, true)
+    limit.isLow = true
+    assert.equal(compaction.canWait, false)
+    assert.equal(compaction.due(), 7)
   })
 
   it('can be turned off', async () => {

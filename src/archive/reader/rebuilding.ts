@@ -43,7 +43,7 @@ export function materialOf(archive: Archive, { base, revision, untilMs }: Moment
   async function* batches(): AsyncGenerator<RevisionRecord[]> {
     const batch: RevisionRecord[] = []
     let bytes = 0
-    for await (const record of archive.records(base.revision, revision)) {
+    for await (const record of archive.records(base.revision, revision, base.timeMs)) {
       const { changes, offset, timeMs = 0 } = record
       if (record.revision === revision && changes.length + offset === 0 && timeMs > untilMs) continue
       batch.push(record)

@@ -98,7 +98,11 @@ export class Timeline {
     const reach = reachOf(this.catalog, base.revision)
     let revision = this.#reachedBy(untilMs, { first: base.revision, last: reach })
     let undated = 0
-    for await (const { changes, timeMs, revision: next } of this.archive.records(revision, reach)) {
+    for await (const { changes, timeMs, revision: next } of this.archive.records(
+      revision,
+      reach,
+      base.timeMs,
+    )) {
       if (changes.length === 0) continue
       if (timeMs === undefined) undated = next
       else if (timeMs <= untilMs) revision = next

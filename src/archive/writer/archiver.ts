@@ -1,9 +1,10 @@
 import type { Logger } from 'pino'
 import { atMost, type Clock, timeOfDay } from '../../clock.ts'
-import { UnavailableError } from '../../errors.ts'
+import { DamagedDataError, UnavailableError } from '../../errors.ts'
+import { decodeMeta } from '../../kv/layout.ts'
 import type { Replica } from '../../replica/replica.ts'
 import type { ArchiveStatus } from '../../wire/archive.ts'
-import type { ArchiveSettings } from '../../wire/mirroring.ts'
+import type { ArchiveSettings, Mirroring } from '../../wire/mirroring.ts'
 import type { RevisionRecord } from '../../wire/revision-record.ts'
 import { Archive } from '../archive.ts'
 import { type Catalog, spansOf } from '../catalog.ts'
@@ -48,6 +49,8 @@ export class Archiver {
   readonly #stopped = new AbortController()
   readonly #changes: Routine
   readonly #upkeep: Routine
+  /** Looks at the lag, because the other two never end while a target hangs. */
+  readonly #watchdog: Routine
   #archive: Archive | undefined
   /** The end of the changes at the target; undefined until it has answered. */
   #position: FeedPosition | undefined
@@ -57,8 +60,10 @@ export class Archiver {
   #broken: { readonly revision: number; readonly sinceMs: number } | undefined
   /** The changes up to this revision were passed over, so only a base can lead there. */
   #skippedTo = 0
-  /** Counts the losses of notes that no base has made good yet. */
+  /** Counts the losses of notes and segments that no base has made good yet. */
   #losses = 0
+  /** The damage that merging found last. */
+  #damage = ''
   #turnEndsAt = 0
   #baseAtMs = 0
   #warning = ''
@@ -72,8 +77,14 @@ export class Archiver {
     const ended = (): void => this.#logHealth()
     // Half of the lag is left for the upload.
     this.#changes = new Routine(parts.clock, lagMs / 2, () => this.#writeChanges(), ended)
-    this.#upkeep = new Routine(parts.clock, Math.min(UPKEEP_MS, 12 * lagMs), () => this.#keepUp(), ended)
+    this.#upkeep = new Routine(parts.clock, this.#upkeepMs, () => this.#keepUp(), ended)
+    this.#watchdog = new Routine(parts.clock, this.#upkeepMs, async () => {}, ended)
     void this.#changes.run()
+    void this.#watchdog.run()
+  }
+
+  get #upkeepMs(): number {
+    return Math.min(UPKEEP_MS, 12 * this.#settings.lagMs)
   }
 
   /** The revision after which the history is still needed. */
@@ -101,15 +112,26 @@ export class Archiver {
     return note?.timeMs !== undefined && note.after <= revision ? note.timeMs : this.#caughtUpAt
   }
 
-  /** Writes the changes that wait, unless that takes long. */
+  /** True if another attempt to write the changes would not help now. */
+  get isStalled(): boolean {
+    return this.#changes.error !== '' || this.#isCopying
+  }
+
+  /** Writes the changes that wait, however long that takes. Never rejects. */
+  writeNow(): Promise<void> {
+    return this.#changes.run()
+  }
+
+  /** Writes the changes that wait, and a base if they need one, unless that takes long. */
   flush(): Promise<void> {
-    const flushed = this.#changes.run().then(() => this.#broken && this.#upkeep.run())
+    const flushed = this.writeNow().then(() => this.#broken && this.#upkeep.run())
     return atMost(this.#parts.clock, FLUSH_MS, flushed)
   }
 
   stop(): void {
     this.#changes.stop()
     this.#upkeep.stop()
+    this.#watchdog.stop()
     this.#stopped.abort()
   }
 
@@ -133,9 +155,8 @@ export class Archiver {
     if (this.#changes.error !== '') void this.#upkeep.run()
   }
 
-  /** True while this is a standby that has only a part of its source's keys. */
   get #isCopying(): boolean {
-    return this.#parts.replica.machine.mirroring.following?.copyingAfter !== undefined
+    return isCopying(this.#parts.replica.machine.mirroring)
   }
 
   #resume(catalog: Catalog): void {
@@ -214,6 +235,8 @@ export class Archiver {
     if (this.#isCopying) return
     if (this.#broken !== undefined || losses > 0 || isBaseDue(catalog, timeOfDay(), keepMs)) {
       const snapshot = await replica.snapshot(0)
+      // A copy may have begun meanwhile.
+      if (isCopying(decodeMeta(snapshot.meta.encoded).mirroring)) return await snapshot.close()
       await storeBase(archive, snapshot, author, this.#stopped.signal)
       this.#losses -= losses
       logger.info({ revision: snapshot.meta.revision }, 'the archive has a new base')
@@ -221,6 +244,14 @@ export class Archiver {
     }
     try {
       await mergeSegments(archive, timeOfDay())
+    } catch (error) {
+      // No restore gets past a damaged segment, so later moments need a base of their own.
+      if (error instanceof DamagedDataError && error.message !== this.#damage) {
+        this.#damage = error.message
+        this.#losses++
+        void this.#upkeep.run()
+      }
+      throw error
     } finally {
       await prune(archive, timeOfDay(), keepMs)
     }
@@ -257,12 +288,19 @@ export class Archiver {
   #logHealth(): void {
     const { clock, logger } = this.#parts
     const { error, behindMs } = this.progress
-    if (error === '') {
+    const isLate = behindMs > this.#settings.lagMs + this.#upkeepMs
+    if (error === '' && !isLate) {
       if (this.#complainedAt !== undefined) logger.info('the archive is written again')
       this.#complainedAt = undefined
     } else if (clock.now() - (this.#complainedAt ?? -Infinity) >= REMINDER_MS) {
       this.#complainedAt = clock.now()
-      logger.error({ reason: error, behindMs }, 'cannot write the archive')
+      if (error === '') logger.error({ behindMs }, 'the archive stays behind')
+      else logger.error({ reason: error, behindMs }, 'cannot write the archive')
     }
   }
+}
+
+/** True for a standby that has only a part of its source's keys. */
+function isCopying({ following }: Mirroring): boolean {
+  return following?.copyingAfter !== undefined
 }

@@ -1,8 +1,8 @@
-import { timeOfDay } from '../../clock.ts'
+import { atMost, timeOfDay } from '../../clock.ts'
 import type { LogEntry } from '../../raft/types.ts'
 import type { Replica } from '../../replica/replica.ts'
 import type { ArchiveStatus, SetArchiveRequest } from '../../wire/archive.ts'
-import { type ErrorDetail, invalid } from '../../wire/error-detail.ts'
+import { type ErrorDetail, invalid, refusalFor } from '../../wire/error-detail.ts'
 import type { ArchiveSettings } from '../../wire/mirroring.ts'
 import type { Archiver, ArchiverParts } from './archiver.ts'
 import { JournalFile, type JournalPage } from './journal-file.ts'
@@ -12,6 +12,10 @@ const DAY_MS = 86_400_000
 const DEFAULTS = Object.freeze({ lagMs: 5000, keepMs: 30 * DAY_MS })
 const OFF = Object.freeze({ location: '', folder: '', lagMs: 0, keepMs: 0 })
 const NO_PROGRESS = Object.freeze({ revision: 0, behindMs: 0, baseAtMs: 0, error: '', warning: '' })
+
+/** A client's compaction waits this long for the archive, and looks at this interval, in milliseconds. `etcdctl` waits five seconds. */
+const COMPACTION_MS = 4000
+const LOOK_MS = 50
 
 export interface ArchivingParts extends ArchiverParts {
   readonly replica: Replica
@@ -45,8 +49,40 @@ export class Archiving {
     else this.#openJournal(await this.#file.read())
     replica.applied.observer = (entry) => this.#applied(entry)
     replica.onChange(() => this.#takeTurn())
-    replica.compaction.archived = () =>
-      this.#setting === undefined ? Infinity : (this.#archiver?.neededRevision ?? 0)
+    replica.compaction.archived = () => this.#archived
+    replica.store.beforeCompaction = (revision) => {
+      const upTo = Math.min(revision, replica.machine.revision)
+      return this.#needs(upTo) ? this.#catchUp(upTo) : undefined
+    }
+  }
+
+  /** The revision after which the history is still needed. */
+  get #archived(): number {
+    return this.#setting === undefined ? Infinity : (this.#archiver?.neededRevision ?? 0)
+  }
+
+  /** True if this node leads, and a compaction to this revision would leave a gap in the archive. */
+  #needs(revision: number): boolean {
+    const { machine, status } = this.#parts.replica
+    const isLeader = !this.#isStopped && status.role === 'leader'
+    return isLeader && revision > Math.max(this.#archived, machine.compactedRevision)
+  }
+
+  /** Archives the changes up to a revision now. If that fails, refuses their compaction for as long as there is room for them. */
+  async #catchUp(revision: number): Promise<ErrorDetail | undefined> {
+    const { clock, replica } = this.#parts
+    const deadline = clock.now() + COMPACTION_MS
+    while (this.#needs(revision) && clock.now() < deadline) {
+      // A new leader may have no archiver yet.
+      const pause = (resolve: () => void): void => void clock.after(LOOK_MS, resolve)
+      await atMost(clock, deadline - clock.now(), this.#archiver?.writeNow() ?? new Promise(pause))
+      if (this.#archiver?.isStalled) break
+    }
+    if (!this.#needs(revision) || !replica.compaction.canWait) return undefined
+    const message =
+      `the archive does not have the changes up to revision ${revision} yet: see \`balsa archive status\`. ` +
+      'Compact again when it has them, or give them up with `balsa archive stop`'
+    return { ...refusalFor('NOT_ARCHIVED', message), lasting: true }
   }
 
   /** Writes the changes that wait, if this node leads. */

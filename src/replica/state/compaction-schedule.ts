@@ -34,7 +34,7 @@ export class CompactionSchedule {
   readonly #state: StateInForce
   readonly #clock: Clock
   readonly #settings: CompactionSettings
-  readonly #limit: Pick<HistoryLimit, 'check' | 'policy'>
+  readonly #limit: Pick<HistoryLimit, 'check' | 'isLow' | 'policy'>
   #lastAt: number
   /** The revisions that clients read page by page, with the time up to which each is kept. */
   readonly #held = new Map<number, number>()
@@ -42,7 +42,7 @@ export class CompactionSchedule {
   constructor(
     state: StateInForce,
     clock: Clock,
-    limit: Pick<HistoryLimit, 'check' | 'policy'>,
+    limit: Pick<HistoryLimit, 'check' | 'isLow' | 'policy'>,
     settings: CompactionSettings,
   ) {
     this.#limit = limit
@@ -76,10 +76,18 @@ export class CompactionSchedule {
     if (wanted === undefined) return undefined
     // For an archive, and for clients that read page by page, history may grow to twice its limit, and no further.
     const most = machine.compactionTarget(spaceOnly(2, policy)) ?? 0
-    const target = Math.max(Math.min(wanted, this.#oldestHeld(), this.archived()), most)
+    // Otherwise an archive that is away would keep the disk full, and writes refused.
+    const archived = this.#limit.isLow ? Infinity : this.archived()
+    const target = Math.max(Math.min(wanted, this.#oldestHeld(), archived), most)
     if (target <= machine.compactedRevision) return undefined
     this.#lastAt = this.#clock.now()
     return target
+  }
+
+  /** True while there is room to keep more history for an archive. */
+  get canWait(): boolean {
+    const { isLow, policy } = this.#limit
+    return !isLow && this.#state.machine.compactionTarget(spaceOnly(2, policy)) === undefined
   }
 
   #oldestHeld(): number {

@@ -52,6 +52,11 @@ export class HistoryLimit {
     }
   }
 
+  /** True while a disk is nearly full. */
+  get isLow(): boolean {
+    return this.#parts.isLow()
+  }
+
   /** True if only the lack of space deletes history. */
   get #keepsAll(): boolean {
     return this.#settings.historyRevisions === Infinity
