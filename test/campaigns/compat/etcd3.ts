@@ -2,8 +2,10 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { setTimeout } from 'node:timers/promises'
 import { Etcd3 } from 'etcd3'
+import { TestCluster, type TestNode } from '../../support/cluster.ts'
+import { reservePorts } from '../../support/ports.ts'
 import { until } from '../../support/until.ts'
-import { startNode, type Checks, type Suite } from './suite.ts'
+import { ETCD_TIMES, startNode, type Checks, type Suite } from './suite.ts'
 
 /** Each part of npm's client for etcd, used as programs use it. */
 export const etcd3: Suite = {
@@ -11,27 +13,43 @@ export const etcd3: Suite = {
   needs: 'nothing',
   async run(checks) {
     await using cluster = await startNode()
-    const url = `http://${cluster.nodes[0]!.clientAddress}`
-    const client = new Etcd3({ hosts: url })
-    /** Each begins with an empty store, and has ten seconds. */
-    const check: Check = (name, attempt) =>
-      checks.check(name, async () => {
-        await client.delete().all()
-        const late = new AbortController()
-        const lateness = setTimeout(10_000, undefined, { signal: late.signal })
-        const failure = lateness.then(() => assert.fail('it took more than ten seconds'))
-        await Promise.race([attempt(), failure]).finally(() => late.abort())
-      })
-    await tryReads(client, check)
-    await tryWrites(client, check)
-    await tryTransactions(client, check)
-    await tryWatches(client, check)
-    await tryLeases(client, check)
-    await tryCoordination(client, check)
-    await tryMaintenance(client, check)
-    await tryConnections(client, url, check)
-    client.close()
+    await tryClient(cluster.nodes[0]!, checks)
   },
+}
+
+/** The same through a follower. etcd's clients stay with the node that they have, and expect it to be as good as the leader. */
+export const etcd3AtFollower: Suite = {
+  name: 'follower',
+  needs: 'nothing',
+  async run(checks) {
+    await using cluster = await TestCluster.start({ nodes: 3, ...ETCD_TIMES })
+    const leader = await cluster.leader()
+    await tryClient(cluster.othersThan(leader.id)[0]!, checks)
+    assert.equal((await cluster.leader()).id, leader.id, 'the leader has changed meanwhile')
+  },
+}
+
+async function tryClient({ clientAddress }: TestNode, checks: Checks): Promise<void> {
+  const url = `http://${clientAddress}`
+  const client = new Etcd3({ hosts: url })
+  /** Each begins with an empty store, and has ten seconds. */
+  const check: Check = (name, attempt) =>
+    checks.check(name, async () => {
+      await client.delete().all()
+      const late = new AbortController()
+      const lateness = setTimeout(10_000, undefined, { signal: late.signal })
+      const failure = lateness.then(() => assert.fail('it took more than ten seconds'))
+      await Promise.race([attempt(), failure]).finally(() => late.abort())
+    })
+  await tryReads(client, check)
+  await tryWrites(client, check)
+  await tryTransactions(client, check)
+  await tryWatches(client, check)
+  await tryLeases(client, check)
+  await tryCoordination(client, check)
+  await tryMaintenance(client, check)
+  await tryConnections(client, url, check)
+  client.close()
 }
 
 type Check = (name: string, attempt: () => Promise<unknown>) => ReturnType<Checks['check']>
@@ -467,7 +485,8 @@ async function tryConnections(client: Etcd3, url: string, check: Check): Promise
     for (const each of [admin, one, wrong]) each.close()
   })
   await check('two hosts: one that is not there does no harm', async () => {
-    const two = new Etcd3({ hosts: ['http://127.0.0.1:1', url] })
+    const [nobody] = await reservePorts(1)
+    const two = new Etcd3({ hosts: [`http://127.0.0.1:${nobody}`, url] })
     const again = <T>(attempt: () => Promise<T>): Promise<T> => attempt().catch(attempt)
     await again(async () => two.put('a').value('1'))
     assert.equal(await again(() => two.get('a').string()), '1')

@@ -1,5 +1,5 @@
 import { Command } from 'commander'
-import { etcd3 } from './etcd3.ts'
+import { etcd3, etcd3AtFollower } from './etcd3.ts'
 import { etcdctl } from './etcdctl.ts'
 import { etcdTests } from './etcd-tests.ts'
 import { gateway } from './gateway.ts'
@@ -12,7 +12,7 @@ import { etcd3gw, tooz } from './python.ts'
 import { Checks, Missing, type Suite } from './suite.ts'
 
 const SUITES: readonly Suite[] = [
-  ...[gateway, etcd3, etcd3gw, tooz, patroni],
+  ...[gateway, etcd3, etcd3AtFollower, etcd3gw, tooz, patroni],
   ...proxies,
   prometheus,
   minio,

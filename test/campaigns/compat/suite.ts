@@ -53,7 +53,9 @@ export class Checks {
   }
 }
 
+export const ETCD_TIMES = Object.freeze({ heartbeatMs: 100, electionMs: 1000 })
+
 /** A new node, in a process of its own, with the times of etcd. */
 export function startNode(): Promise<TestCluster> {
-  return TestCluster.start({ nodes: 1, heartbeatMs: 100, electionMs: 1000 })
+  return TestCluster.start({ nodes: 1, ...ETCD_TIMES })
 }
