@@ -25,6 +25,8 @@ const flags = {
   '--listen': client,
   '--peer-listen': addressOf(text('listen-peer-urls')),
   '--peers': members.map((url) => `${idOf(url)}=${addressOf(url)}`).join(','),
+  // A test has ten seconds, in which it starts three nodes.
+  '--warm-up': 'off',
 }
 process.argv.splice(2, Infinity, 'serve', ...Object.entries(flags).flat())
 void tellWhenReady()

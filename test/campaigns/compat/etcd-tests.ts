@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
 import { runGoTests } from './go-tests.ts'
-import { buildEtcd, edit, ETCD, go, sourceOf } from './go.ts'
+import { edit, ETCD, etcdPrograms, go, sourceOf } from './go.ts'
 import type { Checks, Suite } from './suite.ts'
 
 const EARLY = 'members can be changed in the first five seconds of a cluster'
@@ -35,7 +35,7 @@ const TESTS = {
 }
 
 async function runEtcdTests(checks: Checks): Promise<void> {
-  const programs = await buildEtcd()
+  const programs = await etcdPrograms()
   const source = await sourceOf(`go.etcd.io/etcd/tests/v3@${ETCD}`)
   // Its neighbours in etcd's repository are modules like others here.
   edit(join(source, 'go.mod'), /^replace \([^)]*\)/m, '')

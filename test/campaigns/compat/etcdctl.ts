@@ -5,7 +5,7 @@ import { setTimeout } from 'node:timers/promises'
 import { reservePorts } from '../../support/ports.ts'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
 import { until } from '../../support/until.ts'
-import { buildEtcd } from './go.ts'
+import { etcdPrograms } from './go.ts'
 import { startNode, type Checks, type Suite } from './suite.ts'
 
 /** The same session with etcd's command line on a new etcd and a new node of Balsa, compared output by output. */
@@ -20,7 +20,7 @@ export const etcdctl: Suite = {
 }
 
 async function compareSessions(checks: Checks): Promise<void> {
-  const programs = await buildEtcd()
+  const programs = await etcdPrograms()
   const program = join(programs, 'etcdctl')
   await using balsa = await startNode()
   using etcd = await Etcd.start(programs)

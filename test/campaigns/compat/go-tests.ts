@@ -20,14 +20,19 @@ export interface GoTests {
 /** How much of what was printed is shown with a failure, in characters. */
 const SHOWN = 2000
 
+/** After a failure has left goroutines behind, all further tests of etcd skip themselves with these words. They need a new process. */
+const LEAKED = 'BEFORE test'
+
 /** Runs tests, and counts each that has no parts. One that ends the whole program has failed; the others go on. */
 export async function runGoTests(checks: Checks, tests: GoTests): Promise<void> {
   /** What went wrong, by the names of tests; undefined for those that have passed. */
   const results = new Map<string, string | undefined>()
   const skipped = new Set<string>()
   console.log(`${basename(tests.program)} tells its results at its end`)
-  for (let open = new Set(['']); open.size > 0;) {
-    open = new Set()
+  for (let isUnfinished = true; isUnfinished;) {
+    const open = new Set<string>()
+    const before = results.size
+    let hasLeaked = false
     const done = [...results.keys(), ...skipped].filter((name) => !name.includes('/'))
     const without = [tests.without, done.length > 0 ? `^(${done.join('|')})$` : undefined]
     const output = await outputOf(tests, without.filter((each) => each !== undefined).join('|'))
@@ -36,11 +41,13 @@ export async function runGoTests(checks: Checks, tests: GoTests): Promise<void> 
     for (const { 1: event, 2: name = '', index } of events) {
       if (event === 'RUN') open.add(name)
       else open.delete(name)
-      if (event === 'SKIP') skipped.add(name)
+      if (event === 'SKIP' && sinceLastTest(output.slice(0, index)).includes(LEAKED)) hasLeaked = true
+      else if (event === 'SKIP') skipped.add(name)
       if (event === 'PASS') results.set(name, undefined)
       if (event === 'FAIL') results.set(name, reasonIn(output.slice(0, index)))
     }
     for (const name of open) results.set(name, `it ended the test program\n${output.slice(-SHOWN)}`)
+    isUnfinished = open.size > 0 || (hasLeaked && results.size > before)
   }
   for (const [name, problem] of results) {
     const parts = [...results].filter(([other]) => other.startsWith(`${name}/`))
@@ -53,9 +60,13 @@ export async function runGoTests(checks: Checks, tests: GoTests): Promise<void> 
 
 /** What was printed since the last test ended, from a failed assertion on if there is one. */
 function reasonIn(output: string): string {
-  const own = output.slice(output.lastIndexOf('\x16--- ') + 1)
+  const own = sinceLastTest(output)
   const assertion = own.lastIndexOf('Error Trace:')
   return assertion < 0 ? own.slice(-SHOWN) : own.slice(assertion, assertion + SHOWN)
+}
+
+function sinceLastTest(output: string): string {
+  return output.slice(output.lastIndexOf('\x16--- ') + 1)
 }
 
 async function outputOf(

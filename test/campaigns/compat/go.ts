@@ -1,5 +1,5 @@
 import { cpSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import { isThere, run } from '../../support/programs.ts'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
 import { Missing } from './suite.ts'
@@ -17,8 +17,19 @@ export async function go(folder: string, ...args: readonly string[]): Promise<st
   return run('go', args, { cwd: folder, env: { GOFLAGS: flags, GOBIN: folder }, timeoutMs: BUILD_MS })
 }
 
-/** Builds `etcd`, `etcdctl` and `etcdutl`. Resolves to their folder. */
-export async function buildEtcd(): Promise<string> {
+/** The folder of `etcd`, `etcdctl` and `etcdutl`: that of $ETCD if it has them in the right release. Else they are built. */
+export async function etcdPrograms(): Promise<string> {
+  const given = process.env.ETCD === undefined ? undefined : dirname(resolve(process.env.ETCD))
+  return given !== undefined && (await hasEtcd(given)) ? given : buildEtcd()
+}
+
+async function hasEtcd(folder: string): Promise<boolean> {
+  const asked = Object.entries({ etcd: '--version', etcdctl: 'version', etcdutl: 'version' })
+  const told = await Promise.all(asked.map(([name, flag]) => run(join(folder, name), [flag]).catch(() => '')))
+  return told.every((text) => text.includes(`: ${ETCD.slice(1)}\n`))
+}
+
+async function buildEtcd(): Promise<string> {
   const folder = temporaryFolder()
   await go(folder, 'mod', 'init', 'balsa.invalid/etcd')
   const packages = ['server', 'etcdctl', 'etcdutl'].map((name) => `go.etcd.io/etcd/${name}/v3@${ETCD}`)
