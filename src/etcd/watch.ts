@@ -12,7 +12,6 @@ import { encoded, statusOf, type EtcdStream } from './calls.ts'
 import type { NewsForm } from '../watch/events.ts'
 import type { WatchSink } from '../watch/live-watchers.ts'
 import type { OpenWatch } from '../watch/watches.ts'
-import { writeLease } from '../wire/leases.ts'
 import { Writer, NO_BYTES, bytesFieldSize } from '../wire/protobuf.ts'
 import type { KeyRange } from '../wire/range.ts'
 import { keyEntrySize } from '../wire/reads.ts'
@@ -110,7 +109,7 @@ export class WatchStream implements IncomingListener {
   }
 
   async #create(request: WatchCreateRequest): Promise<void> {
-    const { node, callers, form } = this.#parts
+    const { node, callers, form, method } = this.#parts
     const range = keyRangeOf(request.key.length > 0 ? request : { ...request, key: Buffer.alloc(1) })
     const asked = callers.userOf(this.#stream)
     const user = asked instanceof Promise ? await asked : asked
@@ -122,12 +121,13 @@ export class WatchStream implements IncomingListener {
       return this.#refuse('mvcc: watcher range is empty')
     if (this.#watchers.has(request.watch_id) && request.watch_id !== '0')
       return this.#refuse('mvcc: duplicate watch ID provided on the WatchStream')
-    const id = uint(request.watch_id) === 0 ? this.#freeId() : request.watch_id
+    const id = request.watch_id === '0' ? this.#freeId() : request.watch_id
     this.#send({ watch_id: id, created: true })
     const expiresAtMs = callers.expiryOf(this.#stream, Infinity)
     const watcher = new Watcher(
       {
-        ...{ node, form, stream: this.#stream, id, request, range, user, expiresAtMs },
+        ...{ node, form, stream: this.#stream, request, range, user, expiresAtMs },
+        id: encoded(method, id === '0' ? {} : { watch_id: id }),
         isCongested: this.#isCongested,
       },
       (last) => {
@@ -242,7 +242,8 @@ export interface WatcherParts {
   readonly node: EtcdNode
   readonly form: NewsForm<EtcdNews>
   readonly stream: EtcdStream
-  readonly id: string
+  /** Its id as a field of a WatchResponse. */
+  readonly id: Uint8Array
   readonly request: WatchCreateRequest
   readonly range: KeyRange
   readonly user: string | undefined
@@ -270,8 +271,6 @@ export class Watcher implements WatchSink<EtcdNews> {
   #heldBytes = 0
   #sentUpTo: number
   #isOver = false
-  /** The id as a field of a WatchResponse. */
-  readonly #id: Uint8Array
   readonly #takesAll: boolean
   /** Nothing was sent since the last word of progress. */
   #isQuiet = false
@@ -281,9 +280,6 @@ export class Watcher implements WatchSink<EtcdNews> {
     this.#over = over
     this.user = parts.user
     this.#takesAll = parts.request.filters.length === 0
-    const id = new Writer(12)
-    writeLease(id, 2, BigInt(parts.id))
-    this.#id = id.finish()
     const start = uint(parts.request.start_revision)
     this.#sentUpTo = start === 0 ? parts.node.revision : start - 1
   }
@@ -331,7 +327,7 @@ export class Watcher implements WatchSink<EtcdNews> {
   send({ revision, events, error, response, unfinished }: EtcdNews): void {
     // The client comes again, with a new token. Not at once, because all watches are being gone through.
     if (Date.now() >= this.#parts.expiresAtMs) return queueMicrotask(() => this.#end())
-    const { request, stream } = this.#parts
+    const { id, request, stream } = this.#parts
     if (error !== undefined) {
       const { code, message: reason, oldestRevision = 1 } = error
       this.#end(code === 'COMPACTED' ? { compact_revision: oldestRevision } : { cancel_reason: reason })
@@ -347,7 +343,7 @@ export class Watcher implements WatchSink<EtcdNews> {
       // Most watches want just this. It was made once for all of them, and only the id is missing.
       this.#sentUpTo = revision
       this.#isQuiet = false
-      stream.send(Buffer.concat([this.#id, response], this.#id.length + response.length))
+      stream.send(Buffer.concat([id, response], id.length + response.length))
       return
     }
     const wanted = events.filter(({ isDeletion }) => !filters.includes(isDeletion ? NO_DELETIONS : NO_PUTS))
@@ -391,10 +387,10 @@ export class Watcher implements WatchSink<EtcdNews> {
   }
 
   #sendSome(events: readonly Uint8Array[], revision: number, isFragment: boolean): void {
-    const { node, stream } = this.#parts
+    const { id, node, stream } = this.#parts
     const writer = new Writer(events.reduce((sum, { length }) => sum + length, 64))
     node.writeHeader(writer, revision)
-    writer.raw(this.#id)
+    writer.raw(id)
     writer.optionalBool(7, isFragment)
     for (const bytes of events) writer.raw(bytes)
     stream.send(writer.finish())

@@ -42,6 +42,19 @@ describe("locks and elections of etcd's API", () => {
     await Promise.all(campaigns)
   })
 
+  it('take negative leases and revisions for those that there are not', async () => {
+    const messageOf = async (method: string, request: object): Promise<string | undefined> =>
+      ((await ask(method, request)) as { message?: string }).message
+    const name = b('negative')
+    for (const method of ['Lock.Lock', 'Election.Campaign'])
+      assert.equal(await messageOf(method, { name, lease: '-6' }), 'etcdserver: requested lease not found')
+    for (const wrong of [{ rev: '3', lease: '-6' }, { rev: '-3' }, { rev: '9223372036854775807' }]) {
+      const leader = { name, key: b('negative/6'), lease: '6', ...wrong }
+      assert.equal(await messageOf('Election.Proclaim', { leader }), 'election: not leader')
+      assert.equal(await messageOf('Election.Resign', { leader }), undefined)
+    }
+  })
+
   it('elect nobody whose lease has ended', async () => {
     for (const ID of ['1', '2']) await ask('Lease.LeaseGrant', { ID, TTL: '60' })
     const { leader } = (await ask('Election.Campaign', { name: b('e'), lease: '1' })) as { leader: object }

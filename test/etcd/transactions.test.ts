@@ -66,12 +66,15 @@ describe("etcd's transactions", () => {
     for (const [at, ask] of asks.entries()) {
       const steps = [
         put('x', { lease: '9' }),
+        put('w', { lease: '-9' }),
         put('y', { ignore_lease: true }),
         range('x', { revision: '99999' }),
       ]
       const other = { compare: [exists('missing')], success: steps, failure: [put(`new-${at}`)] }
       assert.equal((await txn(ask, other)).responses?.length, 1)
       assert.equal((await txn(ask, { success: steps })).message, 'etcdserver: requested lease not found')
+      const negative = await txn(ask, { success: [put('w', { lease: '-9' })] })
+      assert.equal(negative.message, 'etcdserver: requested lease not found')
     }
   })
 

@@ -89,6 +89,15 @@ describe("etcd's watches", () => {
     assert.equal((await watching.create({ key: b('c'), watch_id: '3' })).canceled, undefined)
   })
 
+  it('keep the id that their client has chosen, also a negative one', async () => {
+    for (const id of ['-5', '9223372036854775807']) {
+      using watching = new Watching(one.clientAddress)
+      assert.equal((await watching.create({ key: b('chosen'), watch_id: id })).watch_id, id)
+      await ask('KV.Put', { key: b('chosen') })
+      assert.equal((await watching.next()).watch_id, id)
+    }
+  })
+
   it('tell of a large deletion under one revision, and in one response', async () => {
     const count = 30_000
     const client = new BalsaClient({ endpoints: [one.clientAddress], timeoutMs: 60_000 })

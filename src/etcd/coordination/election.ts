@@ -4,6 +4,8 @@ import { keyAfter } from '../../wire/range.ts'
 import type { KeyEntry } from '../../wire/types.ts'
 import { keyValueOf, type Method } from '../messages.ts'
 import { EtcdError } from '../errors.ts'
+import { uint } from '../kv/ranges.ts'
+import { leaseOfPut } from '../lease.ts'
 import type { EtcdNode } from '../node.ts'
 import { isPlace, KeyQueue, Patient, type Place } from './key-queue.ts'
 import { encoded, type Answer, responsesHandler, type EtcdStream } from '../calls.ts'
@@ -37,7 +39,7 @@ export function electionAnswers(
       const { name, value } = request
       const patient = await Patient.of(caller, callers)
       const queue = new KeyQueue(node, name)
-      const place = await queue.join(BigInt(request.lease), value, patient)
+      const place = await queue.join(leaseOfPut(request.lease), value, patient)
       // It may have campaigned before, with another value.
       if (place.value !== undefined && Buffer.compare(place.value, value) !== 0)
         await queue.change(place, proposal(place, value), patient)
@@ -95,7 +97,9 @@ export function observeHandler(
 
 function placeOf(leader: LeaderKey | null): Place {
   if (leader === null) throw NO_LEADER_KEY
-  return { key: leader.key, revision: Number(leader.rev), lease: BigInt(leader.lease) }
+  // No key was created at a negative revision, nor at the largest one.
+  const revision = leader.rev.startsWith('-') ? Number.MAX_SAFE_INTEGER : uint(leader.rev)
+  return { key: leader.key, revision, lease: leaseOfPut(leader.lease) }
 }
 
 function proposal({ key, lease }: Place, value: Uint8Array) {

@@ -18,6 +18,7 @@ import {
   type TxnRequest,
 } from '../messages.ts'
 import { errors } from '../errors.ts'
+import { leaseOfPut } from '../lease.ts'
 import { arranged, keyRangeOf, planOf, uint } from './ranges.ts'
 
 /** The most conditions, and the most steps of each branch: etcd's default. */
@@ -78,9 +79,7 @@ function stepOf(op: RequestOp): Step {
 export function putOf(request: PutRequest): Omit<Extract<Step, { type: 'put' }>, 'type'> {
   checkPut(request)
   const { key, value, prev_kv: previous, ignore_value: keepsValue, ignore_lease: keepsLease } = request
-  const lease = BigInt(request.lease)
-  if (lease < 0n) throw errors.leaseNotFound
-  return { key, value, lease, previous, keepsValue, keepsLease }
+  return { key, value, lease: leaseOfPut(request.lease), previous, keepsValue, keepsLease }
 }
 
 function deletionOf(request: DeleteRangeRequest): Omit<Extract<Step, { type: 'delete' }>, 'type'> {
