@@ -7,6 +7,7 @@ import { SAME_SIGNAL_MS } from '../../src/cli/signals.ts'
 import type { RunningNode } from '../../src/server/node.ts'
 import { DamagedDataError, DiskFullError, type StopError } from '../../src/errors.ts'
 import type { NodeConfig } from '../../src/config/config.ts'
+import { IDENTITY_FILE } from '../../src/storage/identity.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { fakeWorld, type FakeOptions } from './support/fake-context.ts'
 
@@ -155,6 +156,21 @@ describe('balsa serve', () => {
     const args = ['serve', '--listen', 'x', '--peers', 'a=h:1', '--peers', 'b=h:1', '--election-ms', 'y']
     assert.equal(await world.run(...args), 2)
     assert.match(world.stderr.text, /3 problems:\n.*--listen: [^]*--peers is given 2 times[^]*--election-ms/)
+  })
+
+  it('makes no new node n1 of one that BALSA_NODE_ID calls otherwise, but goes on with an old one', async () => {
+    const data = temporaryFolder()
+    const env = { BALSA_NODE_ID: 'n2', BALSA_DATA: data }
+    const fresh = fakeWorld({ env })
+    assert.equal(await fresh.run('serve'), 2)
+    assert.match(fresh.stderr.text, /BALSA_NODE_ID is not a setting, .* as n1: set BALSA_ID/)
+
+    await writeFile(join(data, IDENTITY_FILE), '')
+    const old = fakeWorld({ env, startNode: fakeNode().startNode })
+    const exit = old.run('serve')
+    await old.stdout.waitFor(/did you mean BALSA_ID[^]*the node is up/)
+    old.signals.emit('SIGTERM')
+    assert.equal(await exit, 0)
   })
 
   it('does not start with limits that the heap of its process cannot keep', async () => {

@@ -1,3 +1,5 @@
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
 import { type Command, Option } from 'commander'
 import { pino } from 'pino'
 import { loginOf, type TlsFlags } from '../global-options.ts'
@@ -8,6 +10,7 @@ import { flagOf, SETTING_KEYS, SETTINGS } from '../../config/settings.ts'
 import { environmentName } from '../../config/variables.ts'
 import { parseJson } from '../../json.ts'
 import type { RunningNode } from '../../server/node.ts'
+import { IDENTITY_FILE } from '../../storage/identity.ts'
 import { TextError } from '../../text.ts'
 import { controlIn } from '../cluster/manager.ts'
 import type { CliContext, Invocation } from '../context.ts'
@@ -67,7 +70,9 @@ async function serve(
   using stop = stopSignal(context.signals, { withParent: withParent ?? false })
   const file = await readConfigFile(path ?? (context.env.BALSA_CONFIG || undefined), context)
   const { env, heapBytes } = context
-  const { config, warnings } = resolveConfig({ flags, env, file, heapBytes })
+  const { config, warnings, newNodeProblem } = resolveConfig({ flags, env, file, heapBytes })
+  if (newNodeProblem !== undefined && !existsSync(join(config.dataDir, IDENTITY_FILE)))
+    throw new ConfigurationError(newNodeProblem)
   // Logs to the stream, not to the descriptor: the stream is flushed before the process ends.
   // JSON escapes only some of the control characters.
   const hooks = { streamWrite: (line: string) => escapeText(line, context.stdout) }
