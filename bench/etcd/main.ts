@@ -10,7 +10,7 @@ import { HARMS, silenceOf, type Harm } from './gap.ts'
 import { libraryRun, settle, unaryRun, type Op, type Run } from './pairs.ts'
 import { measureWatchOf, type WatchBenchResult } from '../watch.ts'
 import { missing } from './preconditions.ts'
-import { measureQuiet, type QuietResult } from './quiet.ts'
+import { leaderBytesOf, measureQuiet, type QuietResult } from './quiet.ts'
 import {
   quietTable,
   ratiosOf,
@@ -135,11 +135,13 @@ async function measure(options: Options, results: Results, signal: AbortSignal):
   }
   for (let pair = 1; pair <= (options.parts.includes('e') ? options.pairs : 0); pair++) {
     say(`a quiet cluster, pair ${pair} of ${options.pairs}`)
-    await withBoth(options, async (etcd, balsa) => {
+    await withBoth({ ...options, keys: 0 }, async (etcd, balsa) => {
       for (const system of [etcd, balsa]) {
+        await fill(system, options.keys, options.valueBytes)
+        const leaderBytes = await leaderBytesOf(system)
         await settle([etcd, balsa])
         signal.throwIfAborted()
-        results.quiet.push(await measureQuiet(system))
+        results.quiet.push({ ...(await measureQuiet(system)), leaderBytes })
       }
     })
   }

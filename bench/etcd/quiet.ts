@@ -1,3 +1,4 @@
+import { EventEmitter, once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Client, credentials, type ClientDuplexStream } from '@grpc/grpc-js'
 import { usageOf } from '../processes.ts'
@@ -10,13 +11,15 @@ export interface QuietResult {
   readonly system: string
   /** By the name of the call, in milliseconds. */
   readonly calls: Readonly<Record<string, { readonly median: number; readonly p95: number }>>
-  /** The leader's own memory, without the program and mapped files, right after the keys were written. */
+  /** The leader's own memory, right after the keys were written. */
   readonly leaderBytes: number
   /** Of a core, in percent, the mean of the nodes while nobody calls them. */
   readonly idleCpuPercent: number
 }
 
 const ROUNDS = 25
+/** The pause between the puts of a steady trickle, in milliseconds. */
+const TRICKLE_MS = 10
 const IDLE_MS = 10_000
 const PREFIX = 'quiet/'
 const KEY = Buffer.from(`${PREFIX}key`)
@@ -26,9 +29,14 @@ const leases = methodsOf('etcd/rpc.proto', 'etcdserverpb.Lease', String)
 const { Watch } = methodsOf('etcd/rpc.proto', 'etcdserverpb.Watch')
 const locks = methodsOf('etcd/lock.proto', 'v3lockpb.Lock')
 
-/** One call at a time with a pause before it, at each member in turn, by etcd's API. The system must have been filled just now. */
-export async function measureQuiet(system: System): Promise<QuietResult> {
+/** The leader's own memory now, without the program and mapped files. */
+export async function leaderBytesOf(system: System): Promise<number> {
   const usage = usageOf((await system.leader()).pid)
+  return usage === undefined ? 0 : usage.rssBytes - usage.fileBytes
+}
+
+/** One call at a time with a pause before it, at each member in turn, by etcd's API. */
+export async function measureQuiet(system: System): Promise<Omit<QuietResult, 'leaderBytes'>> {
   const times = new Map<string, number[]>()
   const note = (name: string, milliseconds: number): void => {
     const known = times.get(name)
@@ -45,7 +53,6 @@ export async function measureQuiet(system: System): Promise<QuietResult> {
   return {
     system: system.name,
     calls: Object.fromEntries(calls),
-    leaderBytes: usage === undefined ? 0 : usage.rssBytes - usage.fileBytes,
     idleCpuPercent: await idleCpuPercent(members),
   }
 }
@@ -68,6 +75,12 @@ async function callMember(
     note(name, performance.now() - began)
     return answer
   }
+  // The other member has the write first, and its acknowledgement may come after the event.
+  const timeEvent = async (name: string): Promise<void> => {
+    const { header } = await writer.call<{ header: { revision: number } }>(kv.Put!, { key: KEY, value: KEY })
+    const acknowledged = performance.now()
+    note(name, Math.max(0, (await watcher.seen(header.revision)) - acknowledged))
+  }
   const name = Buffer.from(`${PREFIX}lock`)
   const { ID: lease } = await client.call<{ ID: string }>(leases.LeaseGrant!, { TTL: 60 })
   for (let round = 0; round < ROUNDS; round++) {
@@ -88,11 +101,10 @@ async function callMember(
     const { key } = await time<{ key: Buffer }>('lock', locks.Lock!, { name, lease })
     await client.call(locks.Unlock!, { key })
     await pause()
-    // The other member has the write first, and its acknowledgement may come after the event.
-    const { header } = await writer.call<{ header: { revision: number } }>(kv.Put!, { key: KEY, value: KEY })
-    const acknowledged = performance.now()
-    note('event after the answer', Math.max(0, (await watcher.seen(header.revision)) - acknowledged))
+    await timeEvent('event after the answer')
   }
+  const trickle = Array.from({ length: 4 * ROUNDS }, (_, i) => sleep(i * TRICKLE_MS))
+  await Promise.all(trickle.map((due) => due.then(() => timeEvent('the same at 100 puts a second'))))
 }
 
 /** As people and controllers ask: after a while, at no steady rate. */
@@ -114,7 +126,7 @@ class Watcher implements Disposable {
   readonly #client: Client
   readonly #stream: ClientDuplexStream<object, WatchResponse>
   readonly #came = new Map<number, number>()
-  #changed = (): void => {}
+  readonly #changes = new EventEmitter().setMaxListeners(0)
 
   constructor(address: string) {
     const { path, requestSerialize, responseDeserialize } = Watch!
@@ -129,7 +141,7 @@ class Watcher implements Disposable {
       this.#stream.on('data', ({ created, events }: WatchResponse) => {
         if (created) resolve()
         for (const { kv: entry } of events) this.#came.set(entry.modRevision, performance.now())
-        this.#changed()
+        this.#changes.emit('change')
       })
     })
     this.#stream.write({ createRequest: { key: KEY } })
@@ -137,7 +149,7 @@ class Watcher implements Disposable {
 
   /** Resolves to the time at which the event of this revision came. */
   async seen(revision: number): Promise<number> {
-    while (!this.#came.has(revision)) await new Promise<void>((resolve) => (this.#changed = resolve))
+    while (!this.#came.has(revision)) await once(this.#changes, 'change')
     return this.#came.get(revision)!
   }
 
