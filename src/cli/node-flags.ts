@@ -1,7 +1,13 @@
 /**
- * On a large machine Node 24 lets V8's young generation grow to 128 MiB, four times as much as Node 20. This makes a
- * node no faster, but it takes 100 MB more (docs/performance.md).
+ * The environment of the nodes of a local cluster, for glibc's allocator. By itself, it puts large buffers among the small ones as soon
+ * as one was freed, and can then hardly give memory back.
  */
+export const ALLOCATOR_SETTINGS: Readonly<Record<string, string>> = Object.freeze({
+  MALLOC_ARENA_MAX: '2',
+  MALLOC_MMAP_THRESHOLD_: '131072',
+})
+
+/** V8 lets its young generation grow to 32 MiB, with Node 24 on a large machine to 128. A node is no faster with more than 16. */
 const YOUNG_GENERATION = '--max-semi-space-size'
 
 /**
@@ -16,5 +22,5 @@ export function nodeFlags(own: readonly string[], nodeOptions = ''): string[] {
   const kept = own.filter((flag) => !flag.startsWith('--inspect'))
   // V8 accepts dashes and underscores.
   const chosen = nodeOptions.replaceAll('_', '-').includes(YOUNG_GENERATION)
-  return chosen ? kept : [`${YOUNG_GENERATION}=16`, ...kept]
+  return chosen ? kept : [`${YOUNG_GENERATION}=8`, ...kept]
 }
