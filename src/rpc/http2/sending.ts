@@ -89,6 +89,7 @@ export class Sending {
     this.#outbox.head(type, flags, stream, length)
     this.#outbox.bytes(one)
     if (other !== undefined) this.#outbox.bytes(other)
+    if (type === FrameType.Data) this.#outbox.flushIfLarge()
   }
 
   /** The other side allows a dynamic table of `bytes` for headers. */
@@ -272,6 +273,11 @@ class Outbox {
     this.#chunks.push(Buffer.from(bytes.buffer, bytes.byteOffset, length))
     this.#bytes += length
     this.#schedule()
+  }
+
+  /** The other side can begin to read, and the rest of this turn need not queue behind bytes that the socket would take. */
+  flushIfLarge(): void {
+    if (this.#bytes >= MAX_SLAB_BYTES) this.flush()
   }
 
   /** Writes everything to the socket now. */
