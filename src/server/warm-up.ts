@@ -18,7 +18,10 @@ const ROUNDS = 150
 /** Rounds at the same time. */
 const AT_ONCE = 8
 
-/** The start of the node waits no longer, no round begins after this time, and a single call may take as long, in milliseconds. */
+/** The start of the node waits no longer, in milliseconds. The rest goes on beside its first election and calls. */
+const WAIT_MS = 500
+
+/** No round begins after this time, and a single call may take as long, in milliseconds. */
 const ENOUGH_MS = 1000
 
 /** A node that is running, as far as a warm-up needs it. */
@@ -41,8 +44,7 @@ export async function warmUp(start: Start, logger: Logger): Promise<void> {
   warmth ??= run(start, logger).then((isDone) => {
     if (!isDone) warmth = undefined
   })
-  // On a slow disk, the rest of it goes on beside the first calls.
-  await atMost(systemClock({ keepAlive: true }), ENOUGH_MS, warmth)
+  await atMost(systemClock({ keepAlive: true }), WAIT_MS, warmth)
 }
 
 async function run(start: Start, logger: Logger): Promise<boolean> {
@@ -103,14 +105,18 @@ async function callLeaderAndFollower(start: Start, directory: string, until: num
 /** Calls the leader and the follower by turns, with what etcd's clients ask most. */
 async function callAll(channels: readonly Channel[], until: number): Promise<void> {
   const { Put, Range, Txn } = methodsOf(loadEtcdProtos(), 'etcdserverpb.KV')
+  const { Watch } = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch')
+  const { Lock, Unlock } = methodsOf(loadEtcdProtos(), 'v3lockpb.Lock')
   const all = { key: Buffer.from('k'), range_end: Buffer.from('l'), limit: 50 }
-  const call = (channel: Channel, { path, requestSerialize }: Method, request: object): Promise<void> =>
+  const call = (channel: Channel, { path, requestSerialize }: Method, request: object): Promise<Uint8Array> =>
     new Promise((resolve, reject) => {
       channel.call(path, requestSerialize(request), ENOUGH_MS, {
-        answered: () => resolve(),
+        answered: resolve,
         failed: ({ details }) => reject(new Error(details)),
       })
     })
+  const watchAll = Watch!.requestSerialize({ create_request: all })
+  for (const channel of channels) channel.stream(Watch!.path, { message() {}, closed() {} }).send(watchAll)
   let round = 0
   const caller = async (): Promise<void> => {
     while (round < ROUNDS && performance.now() < until) {
@@ -122,6 +128,8 @@ async function callAll(channels: readonly Channel[], until: number): Promise<voi
       await call(channel, Put!, { key, value: key })
       await call(channel, Range!, { key })
       await call(channel, Range!, all)
+      const lock = await call(channel, Lock!, { name: key })
+      await call(channel, Unlock!, Lock!.responseDeserialize(lock as Buffer) as object)
     }
   }
   await Promise.all(Array.from({ length: AT_ONCE }, caller))
