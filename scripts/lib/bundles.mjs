@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 
@@ -84,6 +85,8 @@ export async function bundleStoreCommands(dist) {
     packages: 'external',
     external: ['./server/node.js', './client/backup.js'],
     plugins: [withoutOtherCommands],
+    // A script that is loaded from bytecode cannot use `import()`.
+    supported: { 'dynamic-import': false },
     platform: 'node',
     format: 'cjs',
     target: 'node20',
@@ -91,6 +94,24 @@ export async function bundleStoreCommands(dist) {
     logLevel: 'error',
   })
   await esbuild.stop()
+  saveBytecode(join(dist, 'cli', 'store-commands.cjs'))
+}
+
+/**
+ * Saves V8's code cache of a file, for src/cli/main.ts. Compiling takes a fifth of the processor time of a put.
+ *
+ * @param {string} file
+ */
+function saveBytecode(file) {
+  // Without --no-lazy, the cache has only the functions that have run. But V8 refuses one that is saved with this flag still set.
+  const program = `const [, file, cache] = process.argv
+    v8.setFlagsFromString('--no-lazy')
+    const script = new vm.Script(require('module').wrap(fs.readFileSync(file, 'utf8')))
+    v8.setFlagsFromString('--lazy')
+    fs.writeFileSync(cache, script.createCachedData())`
+  const cache = `${file}.${process.version}-${process.arch}.cache`
+  // With a fixed seed, each build makes the same file.
+  execFileSync(process.execPath, ['--random-seed=1', '-e', program, file, cache])
 }
 
 /**

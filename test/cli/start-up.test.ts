@@ -32,6 +32,23 @@ describe('the start of put and get', () => {
     assert.equal((await balsa('get', 'city')).stdout, 'London\n')
   })
 
+  it('has bytecode that this Node accepts', async () => {
+    const check = `const [, file, cache] = process.argv
+      const script = new vm.Script(require('module').wrap(fs.readFileSync(file, 'utf8')), { cachedData: fs.readFileSync(cache) })
+      script.cachedDataRejected`
+    const files = [BUNDLE, `${BUNDLE}.${process.version}-${process.arch}.cache`]
+    const { stdout } = await promisify(execFile)(process.execPath, ['-p', check, ...files], { cwd: ROOT })
+    assert.equal(stdout, 'false\n')
+  })
+
+  it('loads the other commands if a wrong option hides which one is meant', async () => {
+    const args = ['dist/cli/main.js', '--endpoint', 'somewhere:1', 'get', 'city']
+    await assert.rejects(promisify(execFile)(process.execPath, args, { cwd: ROOT }), {
+      code: 2,
+      stderr: /unknown option '--endpoint'/,
+    })
+  })
+
   it('reads no code of a node', () => {
     const bundle = readFileSync(join(ROOT, BUNDLE), 'utf8')
     const modules = Array.from(bundle.matchAll(/^\/\/ (\S+\.js)$/gm), ([, path]) => path!)
