@@ -91,9 +91,14 @@ export function newProgram({ stdout, stderr, version }: CliContext): Command {
   return program
 }
 
+/** Beside a longer term, the descriptions would not fit into 80 columns. */
+const LONGEST_TERM = 29
+
 /** The list of all commands has only their names, so that most fit on one line. */
 function subcommandTerm(command: Command): string {
-  return command.parent?.parent ? new Help().subcommandTerm(command) : command.name()
+  if (!command.parent?.parent) return command.name()
+  const term = new Help().subcommandTerm(command)
+  return term.length > LONGEST_TERM ? `${command.name()} ...` : term
 }
 
 /** The text after a semicolon is left to the command's own help. */

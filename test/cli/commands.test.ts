@@ -1,5 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import type { Command } from 'commander'
+import { COMMANDS } from '../../src/cli/program.ts'
+import { addCommands, newProgram } from '../../src/cli/run.ts'
 import {
   CompactedError,
   InvalidArgumentError,
@@ -132,8 +135,12 @@ describe('balsa put', () => {
     const world = fakeWorld({ methods: { put: () => Promise.resolve({ revision: 7 }) } })
     assert.equal(await world.run('put', 'a', '1', '--ttl', '30s'), 0)
     assert.deepEqual(world.calls, [['put', 'a', '1', { ...DEFAULTS, ttlMs: 30_000 }]])
-    assert.equal(await world.run('put', 'a', '1', 'b', '2', '--ttl', '30s'), 2)
-    assert.match(world.stderr.text, /--ttl takes one key/)
+  })
+
+  it('puts several pairs that are deleted after a time', async () => {
+    const world = fakeWorld(putting)
+    assert.equal(await world.run('put', 'a', '1', 'b', '2', '--ttl', '30s'), 0)
+    assert.deepEqual(world.calls[0]!.at(-1), { ...DEFAULTS, ttlMs: 30_000 })
   })
 
   it('reads a value from standard input, byte by byte', async () => {
@@ -226,6 +233,12 @@ describe('balsa cas', () => {
       assert.equal(world.stdout.text, 'OK (revision 8)\n')
     })
   }
+
+  it('sets a key that is deleted after a time', async () => {
+    const world = fakeWorld(succeeding)
+    assert.equal(await world.run('cas', 'k', '--absent', 'new', '--ttl', '1m'), 0)
+    assert.deepEqual(world.calls, [['cas', 'k', { absent: true }, 'new', { ...DEFAULTS, ttlMs: 60_000 }]])
+  })
 
   it('reads the old or the new value from standard input', async () => {
     const old = fakeWorld({ ...succeeding, stdin: 'x' })
@@ -353,6 +366,20 @@ describe('help', () => {
     const get = fakeWorld()
     assert.equal(await get.run('get', '--help'), 0)
     assert.match(get.stdout.text, /--raw[^]*--time-out/)
+  })
+
+  it('lists the options and subcommands of every command in 80 columns', async () => {
+    const { context } = fakeWorld()
+    const program = newProgram(context).configureOutput({ getOutHelpWidth: () => 80 })
+    await addCommands(program, { context, exitCode: 0 }, COMMANDS)
+    const lines = (command: Command): string[] => [
+      ...command.helpInformation().split('\n'),
+      ...command.commands.flatMap(lines),
+    ]
+    assert.deepEqual(
+      lines(program).filter((line) => line.startsWith('  ') && line.length > 80),
+      [],
+    )
   })
 
   it('is printed on standard error where the command is missing, which is wrong usage', async () => {

@@ -24,7 +24,7 @@ export function addPut(program: Command, invocation: Invocation): void {
     .addOption(
       durationOption(
         '--ttl <duration>',
-        'delete the key after this time, such as 30s, unless it is put again',
+        'delete each key after this time, such as 30s, unless it is put again',
       ),
     )
     .option(
@@ -38,7 +38,6 @@ export function addPut(program: Command, invocation: Invocation): void {
         `put takes pairs of key and value; "${words.at(-1)}" has no value (for an empty value write ""; words that begin with a dash go after --)`,
       )
     }
-    if (ttlMs !== undefined && words.length > 2) throw new UsageError('--ttl takes one key and its value')
     if (ttlMs !== undefined && fast) throw new UsageError('give --ttl or --fast, not both')
     const notation = notationOf(given)
     const keys = words.filter((_, index) => index % 2 === 0).map((word) => decode(word, notation))
@@ -52,9 +51,10 @@ export function addPut(program: Command, invocation: Invocation): void {
         await printResult(call, {}, 'OK')
         return ExitCode.Ok
       }
-      const { revision } = await (ttlMs === undefined
-        ? call.client.putMany(pairs, options)
-        : call.client.put(...pairs[0]!, { ...options, ttlMs }))
+      // Older nodes know a time to live only for a single put.
+      const { revision } = await (ttlMs !== undefined && pairs.length === 1
+        ? call.client.put(...pairs[0]!, { ...options, ttlMs })
+        : call.client.putMany(pairs, { ...options, ...(ttlMs !== undefined && { ttlMs }) }))
       await printResult(call, { revision }, `OK (revision ${revision})`)
       return ExitCode.Ok
     })

@@ -15,7 +15,7 @@ export function addTransaction(program: Command, invocation: Invocation): void {
     .description('do several things at once if all conditions hold; exits with 1 if one did not')
     .argument(
       '<json>',
-      '{"if":[{"key":"a","value":"1"}],"then":[{"put":"a","value":"2"}],"else":[{"get":"a"}]}; "-" reads it from standard input',
+      '{"if":[{"key":"a","value":"1"}], "then":[{"put":"a","value":"2"}], "else":[{"get":"a"}]}; "-" reads it from standard input',
     )
   command.action(async (word: string) => {
     const body = bodyOf(word === '-' ? await readText(word, invocation.context) : word)
