@@ -18,6 +18,7 @@ const CLIENT_COMMANDS: Commands = Object.freeze({
   }),
   ...group('Manage a cluster:', {
     status: async () => (await import('./commands/status.ts')).addStatus,
+    top: async () => (await import('./commands/top.ts')).addTop,
     health: async () => (await import('./commands/health.ts')).addHealth,
     members: async () => (await import('./commands/members.ts')).addMembers,
     'transfer-leader': async () => (await import('./commands/transfer-leader.ts')).addTransferLeader,
@@ -51,7 +52,6 @@ export const COMMANDS: Commands = Object.freeze({
   }),
   ...group('At the prompt:', {
     shell: async () => (await import('./commands/shell.ts')).shellOf(CLIENT_COMMANDS),
-    top: async () => (await import('./commands/top.ts')).addTop,
     completion: async () => (await import('./commands/completion.ts')).completionOf(COMMANDS),
   }),
 })

@@ -62,7 +62,7 @@ class Shell {
   /** Prompts for lines until `exit` or ctrl-D. */
   async runAtTerminal(): Promise<void> {
     const { stdin, stdout, env, version } = this.#context
-    await write(stdout, `Balsa ${version}, ${this.#options.endpoints.join(', ')}. Type help or exit.\n`)
+    await write(stdout, `Balsa ${version}, ${this.#options.endpoints.join(', ')}.\nType help or exit.\n`)
     const historyPath = historyFile(env)
     const lines = createInterface({
       input: stdin,

@@ -37,7 +37,10 @@ export function addTop(program: Command, invocation: Invocation): void {
       using stop = stopSignal(context.signals)
       void stop.asked.then(() => ended.abort())
       const isLive = stdout.isTTY === true && !options.json && !once && context.env.TERM !== 'dumb'
-      using screen = isLive ? openScreen(context, () => ended.abort()) : undefined
+      // A shell keeps the keyboard for its next line, and turns ctrl-C into a signal.
+      const quit = context.shellClient ? undefined : () => ended.abort()
+      using screen = isLive ? openScreen(context, quit) : undefined
+      const hint = `Press ${quit ? 'q' : 'ctrl-C'} to quit.`
       const paint = colours(context)
       const history: ClusterStatus[] = []
       while (!ended.signal.aborted && !stdout.destroyed) {
@@ -46,7 +49,7 @@ export function addTop(program: Command, invocation: Invocation): void {
         if (history.push(status) > KEPT) history.shift()
         const width = stdout.columns || (isLive ? 80 : Infinity)
         const lines = overview(status, width, paint)
-        if (screen) await screen.show([...lines, '', ...plots(history, width, paint), '', 'Press q to quit.'])
+        if (screen) await screen.show([...lines, '', ...plots(history, width, paint), '', hint])
         else if (options.json) await print(stdout, `${JSON.stringify(status)}\n`)
         else await (stdout.isTTY ? draw : print)(stdout, `${lines.join('\n')}\n${once ? '' : '\n'}`)
         if (once) return status.leader ? ExitCode.Ok : ExitCode.Unavailable
@@ -76,13 +79,14 @@ function observer({ client, options, invocation }: Call): () => Promise<ClusterS
   }
 }
 
-/** Takes over the terminal, and leaves it as it was when disposed. */
-function openScreen({ stdin, stdout }: CliContext, quit: () => void) {
+/** Takes over the terminal, and with `quit` its keyboard. Leaves them as they were when disposed. */
+function openScreen({ stdin, stdout }: CliContext, quit: (() => void) | undefined) {
   const pressed = (keys: Buffer): void => {
-    if (QUIT_KEYS.some((key) => keys.includes(key))) quit()
+    if (QUIT_KEYS.some((key) => keys.includes(key))) quit?.()
   }
-  stdin.setRawMode?.(true)
-  if (stdin.isTTY) stdin.on('data', pressed)
+  const keyboard = quit && stdin.isTTY ? stdin : undefined
+  keyboard?.setRawMode?.(true)
+  keyboard?.on('data', pressed)
   stdout.write(ENTER)
   return {
     /** Overwrites line by line: clearing the screen first would flicker. */
@@ -92,8 +96,8 @@ function openScreen({ stdin, stdout }: CliContext, quit: () => void) {
     },
     [Symbol.dispose](): void {
       stdout.write(LEAVE)
-      stdin.off('data', pressed).pause()
-      stdin.setRawMode?.(false)
+      keyboard?.off('data', pressed).pause()
+      keyboard?.setRawMode?.(false)
     },
   }
 }
@@ -178,8 +182,8 @@ function plots(history: readonly ClusterStatus[], width: number, paint: Colours)
     const bars = values.map((value) =>
       value === undefined ? ' ' : BARS[Math.ceil((value / (peak || 1)) * (BARS.length - 1))],
     )
-    const numbers = [values.at(-1), peak || undefined].map((value) =>
-      formatFigure(figure, value).padStart(10),
+    const numbers = [values.at(-1), values.some((value) => value !== undefined) ? peak : undefined].map(
+      (value) => formatFigure(figure, value).padStart(10),
     )
     return `${title.padEnd(10)}${numbers.join('')}${GAP}${bars.join('')}`
   })
