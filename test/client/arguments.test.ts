@@ -45,7 +45,16 @@ describe('arguments', () => {
       () => client.put('k', Uint16Array.of(1) as never),
       /a Uint16Array: pass new Uint8Array\(view/,
     ],
-    ['a value that is an object', () => client.put('k', { v: 1 } as never), /not an object: convert it/],
+    [
+      'a value that is an object',
+      () => client.put('k', { v: 1 } as never),
+      /or \{ json: data \}, not an object/,
+    ],
+    [
+      'a time that is text',
+      () => client.put('k', 'v', { ttlMs: '5' as never }),
+      /whole number from 1, not '5'/,
+    ],
     [
       'an option that there is not',
       () => client.put('k', 'v', { ttl: 5 } as never),
@@ -113,7 +122,7 @@ describe('arguments', () => {
     ['a time-out of 0', () => client.get('k', { timeoutMs: 0 }), /above 0/],
     ['a time-out of NaN', () => client.put('k', 'v', { timeoutMs: NaN }), /not NaN/],
     ['an infinite time-out', () => client.put('k', 'v', { timeoutMs: Infinity }), /at most 2147483647/],
-    ['a time-out in words', () => client.status({ timeoutMs: '5s' as never }), /not 5s/],
+    ['a time-out in words', () => client.status({ timeoutMs: '5s' as never }), /not '5s'/],
     ['another consistency', () => client.get('k', { consistency: 'best' as never }), /not best/],
   ]
   for (const [what, call, message] of wrong) {

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { inspect } from 'node:util'
 import { Entry } from '../../src/client/results.ts'
 
 function entry(key: string, value: string): Entry {
@@ -12,6 +13,16 @@ describe('an entry', () => {
     const { keyText } = entry('Zürich', '')
     assert.equal(keyText, 'Zürich')
     assert.equal(entry('a', 'ü').text(), 'ü')
+  })
+
+  it('is logged with its text, or with its bytes if it has none', () => {
+    assert.match(
+      inspect(entry('city', 'Zürich')),
+      /^Entry {\s+key: 'city',\s+value: 'Zürich',\s+createRevision: 1/,
+    )
+    const binary = entry('city', '?')
+    binary.value.fill(0xff)
+    assert.match(inspect(binary), /key: 'city',\s+value: Uint8Array\(1\) \[ 255 \]/)
   })
 
   it('has its value as JSON, or says which one is none', () => {
