@@ -98,7 +98,12 @@ interface Account {
   readonly term: number
   readonly leader: string
   readonly lastIndex: number
-  readonly peers: readonly { readonly id: string; readonly progress: string; readonly matchIndex: number }[]
+  readonly peers: readonly {
+    readonly id: string
+    readonly connected: boolean
+    readonly progress: string
+    readonly matchIndex: number
+  }[]
 }
 
 /**
@@ -115,7 +120,12 @@ export function leaderOf(answers: readonly Account[], term: number): string | nu
 /** The number of the leader's entries that a follower has not confirmed. Undefined unless the leader tells it. */
 export function lagOf(id: string, leader: Account | undefined): number | undefined {
   const follower = leader?.peers.find((peer) => peer.id === id && peer.progress !== '')
-  return leader && follower && leader.lastIndex - follower.matchIndex
+  return leader && follower && lagBehind(leader.lastIndex, follower.matchIndex, follower.connected)
+}
+
+/** A new leader assumes that a follower has nothing. If it has not reached it since, that is no lag, but unknown. */
+export function lagBehind(lastIndex: number, matchIndex: number, isConnected: boolean): number | undefined {
+  return matchIndex > 0 || isConnected ? lastIndex - matchIndex : undefined
 }
 
 /** Says who leads, and how many nodes answer. */

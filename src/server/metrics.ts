@@ -1,6 +1,7 @@
 import { monitorEventLoopDelay, performance } from 'node:perf_hooks'
 import { Counter, Gauge, Registry, type Metric } from 'prom-client'
 import { DURATION_BOUNDS_MS, type Durations } from '../clock.ts'
+import { lagBehind } from '../overview.ts'
 import type { DiskStatus } from '../replica/health/disk-space.ts'
 import type { Replica, ReplicaView } from '../replica/replica.ts'
 import { METHODS, TIMED_EVERY } from '../replica/request-meter.ts'
@@ -236,7 +237,12 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     type: 'gauge',
     labels: ['follower'],
     help: 'How many entries of the log a follower has not confirmed yet. Only the leader has it',
-    read: ({ view }) => view.followers.map(({ id, matchIndex }) => [view.lastIndex - matchIndex, id]),
+    read: ({ view }) =>
+      view.followers.flatMap(({ id, matchIndex }) => {
+        const isConnected = view.peers.some((peer) => peer.id === id && peer.connected)
+        const lag = lagBehind(view.lastIndex, matchIndex, isConnected)
+        return lag === undefined ? [] : [[lag, id] as const]
+      }),
   },
   {
     name: 'balsa_raft_peer_connected',

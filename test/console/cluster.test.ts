@@ -66,6 +66,9 @@ describe('the overview of a cluster', () => {
   })
 
   it('has the same lag, index and revision in the console, metrics, top and status', async () => {
+    // Only a leader that has heard from n3 knows its lag.
+    await cluster.client.transferLeader('n1')
+    await until('n3 to confirm the log', async () => (await status()).nodes[2]?.lag === 0)
     await cluster.nodes[2]!.stop()
     for (const key of ['a', 'b', 'c']) await cluster.client.put(key, '1')
     // They cannot be read at one instant, and the leader may append an entry in between.
@@ -87,5 +90,17 @@ describe('the overview of a cluster', () => {
       return others.every((numbers) => isDeepStrictEqual(numbers, measured)) && measured
     })
     assert.ok(lag >= 3)
+  })
+
+  it('shows no lag for a node that the leader has never reached', async () => {
+    await cluster.nodes[2]!.stop()
+    await cluster.client.transferLeader('n2')
+    const shown = await until('the console to know the new leader', async () => {
+      const shown = await overview()
+      return shown.leader === 'n2' && shown.nodes[0]!.lag !== undefined && shown
+    })
+    assert.equal(shown.nodes[2]!.lag, undefined)
+    assert.equal((await status()).nodes[2]!.lag, undefined)
+    assert.equal(await metric(cluster.addresses[1]!, 'balsa_raft_follower_lag_entries{follower="n3"}'), NaN)
   })
 })
