@@ -5,9 +5,13 @@ import { formatOf, formatted } from '../../src/console/ui/keys/formats.ts'
 
 it('gives each key a visible name that leads back to it', () => {
   assert.equal(escapeKey(`${bytesOf('é🙂\u202e')}\n\xff\\a`), 'é🙂\\xe2\\x80\\xae\\x0a\\xff\\a')
-  const parts = ['\\', 'x', 'ff', 'x5c', '\xff', '\xc3', '\xa9', '\0', bytesOf('\ufeff')]
+  const parts = [' ', '/', '\\', 'x', 'ff', 'x5c', '\xff', '\xc3', '\xa9', '\0', bytesOf('\ufeff')]
   for (const a of parts)
     for (const b of parts) for (const c of parts) assert.equal(unescapeKey(escapeKey(a + b + c)), a + b + c)
+})
+
+it('shows the spaces that would make two keys look the same', () => {
+  assert.equal(escapeKey(bytesOf(' my app / /a\u00a0')), '\\x20my app\\x20/\\x20/a\\xc2\\xa0')
 })
 
 it('guesses the format of a value', () => {

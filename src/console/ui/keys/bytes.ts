@@ -3,6 +3,9 @@ import type { Bytes } from '../../keys/types.ts'
 /** Characters that cannot be seen, or that reorder the text around them. */
 export const INVISIBLE = /[\p{Cc}\u200b\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff]/gu
 
+/** A space at either end of a key or folder, where nobody would notice it. */
+const OUTER_SPACE = /(?<=^|\/)\s|\s(?=$|\/)/g
+
 /** The same bytes as an array. */
 export function arrayOf(bytes: Bytes): Uint8Array<ArrayBuffer> {
   return new Uint8Array(bytes.length).map((_, at) => bytes.charCodeAt(at))
@@ -46,6 +49,7 @@ export function escapeKey(key: Bytes): string {
     .replace(/\\(?=x[\da-fA-F]{2})/g, escaped)
     .replace(/[\x80-\xff]+/g, (run) => utf8Of(run) ?? escaped(run))
     .replace(INVISIBLE, (character) => escaped(bytesOf(character)))
+    .replace(OUTER_SPACE, (character) => escaped(bytesOf(character)))
 }
 
 /** The inverse of `escapeKey`. */
