@@ -46,7 +46,17 @@ export function etcdServices({
   ...parts
 }: EtcdServicesParts): EtcdServices {
   const protos = loadEtcdProtos()
-  const node = new EtcdNode({ ...parts, callers, store: new EtcdStore({ ...ways, callers }) })
+  const store = new EtcdStore({ ...ways, callers })
+  // Some clients only ever watch, or ask for the status. Their tokens live on, too.
+  const users: Pick<Callers, 'userOf' | 'userWith' | 'expiryOf'> = {
+    userOf(asking) {
+      store.used(asking)
+      return callers.userOf(asking)
+    },
+    userWith: (login) => callers.userWith(login),
+    expiryOf: (asking, ifRenewed) => callers.expiryOf(asking, ifRenewed),
+  }
+  const node = new EtcdNode({ ...parts, callers: users, store })
   const url = (isSecure: boolean, address: string): string[] =>
     address === '' ? [] : [`${isSecure ? 'https' : 'http'}://${address}`]
   const memberOf = ({ id, peerAddress, clientAddress, voter }: MemberStatus): object => ({
@@ -62,9 +72,9 @@ export function etcdServices({
     'etcdserverpb.Lease': leaseAnswers(node),
     'etcdserverpb.Cluster': clusterAnswers(node, memberOf),
     'etcdserverpb.Maintenance': maintenanceAnswers(node),
-    'etcdserverpb.Auth': authAnswers(node, callers),
-    'v3lockpb.Lock': lockAnswers(node, callers),
-    'v3electionpb.Election': electionAnswers(node, callers),
+    'etcdserverpb.Auth': authAnswers(node, users),
+    'v3lockpb.Lock': lockAnswers(node, users),
+    'v3electionpb.Election': electionAnswers(node, users),
   }
   const unary = Object.entries(answers).flatMap(([service, byName]) => {
     const methods = methodsOf(protos, service)
@@ -82,7 +92,7 @@ export function etcdServices({
   const streams: [Method, (stream: EtcdStream, method: Method) => void][] = [
     [
       methodsOf(protos, 'etcdserverpb.Watch').Watch!,
-      (stream, method) => stream.hear(new WatchStream({ node, callers, method, form }, stream)),
+      (stream, method) => stream.hear(new WatchStream({ node, callers: users, method, form }, stream)),
     ],
     [
       methodsOf(protos, 'etcdserverpb.Lease').LeaseKeepAlive!,
@@ -90,7 +100,7 @@ export function etcdServices({
     ],
     [
       methodsOf(protos, 'v3electionpb.Election').Observe!,
-      (stream, method) => observeHandler(node, callers, method)(stream),
+      (stream, method) => observeHandler(node, users, method)(stream),
     ],
     [
       methodsOf(protos, 'etcdserverpb.KV').RangeStream!,

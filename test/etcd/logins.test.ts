@@ -99,6 +99,25 @@ describe("the tokens of etcd's clients", () => {
     assert.equal(await refusalOf(again.clientAddress, token), undefined)
   })
 
+  it('live on if they are only used for what a node answers by itself', async (t) => {
+    await using node = await startLiveNode()
+    await allFeatures([node])
+    const { clientAddress: address } = node
+    await enableRights(address)
+    const forward = movableTime(t)
+    const uses = { 'maintenance/status': {}, watch: { create_request: GET } }
+    for (const [before, [path, request]] of Object.entries(uses).entries()) {
+      const token = await logIn(address)
+      forward(59)
+      const asked = { method: 'POST', headers: { authorization: token }, body: JSON.stringify(request) }
+      const response = await fetch(`http://${address}/v3/${path}`, asked)
+      await response.body!.cancel()
+      await until(`the lease of a token for ${path}`, async () => (await leasesAt(address)) > before)
+      forward(10)
+      assert.equal(await refusalOf(address, token), undefined)
+    }
+  })
+
   it('end after an hour while some nodes do not know their leases', async (t) => {
     await using older = await startLiveNode({}, undefined, Level.EtcdRules - 1)
     await until('users', async () => {
