@@ -31,13 +31,21 @@ describe('the page Cluster', { skip: NO_BROWSER }, () => {
     await page.getByText(new RegExp(`^(?!${leader.id})n\\d leads in term \\d+; 2 of 3`)).waitFor()
     const client = cluster.client()
     await Promise.all(Array.from({ length: 50 }, (_, i) => client.put(`key${i}`, 'value')))
-    await shows(page, leader.id, /^[1-9]\d* entr/)
+    // The new leader has never heard from the old one.
+    assert.equal(
+      await page
+        .getByRole('region', { name: `Node ${leader.id}` })
+        .getByText('Lag')
+        .count(),
+      0,
+    )
     await page.getByRole('img', { name: /^Writes a second: at most [1-9]/ }).hover()
     await page.getByText(/^at \d+:/).waitFor()
     await assertAccessible(page)
 
     leader.start()
     await shows(page, leader.id, 'serving')
+    await shows(page, leader.id, '0 entries')
   })
 
   it('leads to another node when its own dies, also on a narrow screen', async () => {
