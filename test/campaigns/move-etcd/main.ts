@@ -11,6 +11,7 @@ import { balsa } from '../../cli/support/balsa.ts'
 import { allFeatures, startLiveNode } from '../../support/live-cluster.ts'
 import { reservePorts } from '../../support/ports.ts'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { until } from '../../support/until.ts'
 import { Dice } from '../sim/engine/dice.ts'
 import { contentsOf, History } from './history.ts'
 
@@ -21,7 +22,7 @@ const {
   steps,
 } = new Command('npm run move-etcd --')
   .description(
-    'Moves random histories from etcd to Balsa and back by snapshots, and compares after each move.',
+    'Moves random histories from etcd to Balsa by a snapshot and by following, through an archive, and back. Compares after each move.',
   )
   .option('--seed <seed>', 'the first seed', whole, 1)
   .option('--seeds <count>', 'how many seeds, each with new stores', whole, 10)
@@ -80,20 +81,78 @@ async function thereAndBack(history: History, dir: string): Promise<void> {
 
   await using old = await startEtcd(join(dir, 'old'), port!, 1, FLAGS)
   const { address } = old.members()[0]!
-  await history.extend(address, steps)
+  await history.extend(address, steps >> 1)
+  await using standby = await startLiveNode({ clusterName: 'standby' })
+  await allFeatures([standby])
+  await succeed('follow', `etcd://${address}`, '--endpoints', standby.clientAddress)
+  await history.extend(address, steps >> 1)
+  await assertFollows(standby.clientAddress, address)
+
   await run(ETCDCTL, '--endpoints', address, 'snapshot', 'save', there)
   const place = ['--node', 'n1', '--members', 'n1', '--data', data, '--cluster-name', 'moved']
-  const restored = await balsa('restore', there, '--final', ...place)
-  assert.equal(restored.exitCode, 0, restored.errors)
+  await succeed('restore', there, '--final', ...place)
   await using node = await startLiveNode({ data, clusterName: 'moved' })
   await allFeatures([node])
   await assertSame(node.clientAddress, address)
 
+  const [archive, atNode] = [join(dir, 'archive'), ['--endpoints', node.clientAddress]]
+  await succeed('archive', 'start', archive, ...atNode)
+  await until('the first base', async () =>
+    /up to date/.test((await balsa('archive', 'status', ...atNode)).text),
+  )
   await history.extend(node.clientAddress, steps)
+  await succeed('archive', 'stop', ...atNode)
+  await assertRestores(archive, node.clientAddress, join(dir, 'restored'))
+
   await run(ETCDCTL, '--endpoints', node.clientAddress, 'snapshot', 'save', back)
   const peer = 'http://127.0.0.1:2380'
   const alone = ['--name', 'e1', '--initial-cluster', `e1=${peer}`, '--initial-advertise-peer-urls', peer]
   await run(ETCDUTL, 'snapshot', 'restore', back, '--data-dir', join(dir, 'new', 'e1'), ...alone)
   await using again = await startEtcd(join(dir, 'new'), port!, 1, FLAGS)
   await assertSame(again.members()[0]!.address, node.clientAddress)
+}
+
+/** A standby has the keys and their leases, but neither users nor old history. */
+async function assertFollows(standby: string, source: string): Promise<void> {
+  const expected = await contentsOf(source, Infinity)
+  await until('the standby', async () => {
+    const { exitCode, text } = await balsa('follow', '--json', '--endpoints', standby)
+    const reached = exitCode === 0 && (JSON.parse(text) as { follow: { revision: number } }).follow.revision
+    return reached === expected.get('revision')
+  })
+  const found = await contentsOf(standby, Infinity)
+  for (const [what, value] of expected) {
+    const isUsedLease = what.startsWith('lease ') && (value as unknown[])[1] !== undefined
+    if (what === 'keys' || isUsedLease) assert.deepEqual({ [what]: found.get(what) }, { [what]: value })
+  }
+}
+
+/** The archive has no gap, although clients have compacted, and leads to the same keys, leases and rights. */
+async function assertRestores(archive: string, original: string, data: string): Promise<void> {
+  await succeed('archive', 'verify', archive)
+  await succeed(
+    'restore',
+    archive,
+    '--node',
+    'n1',
+    '--members',
+    'n1',
+    '--data',
+    data,
+    '--cluster-name',
+    'restored',
+  )
+  await using node = await startLiveNode({ data, clusterName: 'restored' })
+  await allFeatures([node])
+  const [found, expected] = [
+    await contentsOf(node.clientAddress, Infinity),
+    await contentsOf(original, Infinity),
+  ]
+  for (const contents of [found, expected]) contents.delete('revision')
+  assert.deepEqual(found, expected)
+}
+
+async function succeed(...words: string[]): Promise<void> {
+  const { exitCode, errors, text } = await balsa(...words)
+  assert.equal(exitCode, 0, `balsa ${words.join(' ')}: ${text}${errors}`)
 }
