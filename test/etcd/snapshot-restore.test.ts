@@ -149,6 +149,7 @@ describe('restoring a snapshot of etcd', () => {
     ["another program's database", altered('meta', 'mete'), PASSWORD, 4, /another program/],
     ['a tree out of order', altered('lease', 'zease'), PASSWORD, 4, /out of order/],
     ['a damaged record', altered('\x06leased', '\x7fleased'), PASSWORD, 4, /not a usable snapshot/],
+    ['a negative lease', altered('iM\xa2\xab', '\xe9M\xa2\xab'), PASSWORD, 4, /lease -\d+ has a negative ID/],
     ['an invisible name', altered('ann', 'a\x1bn'), PASSWORD, 2, /user or role "a\\u001bn"/],
     ['to lock root out', whole, [], 2, /--root-password/],
     ['--final for other files', Buffer.from('balsa backup 2\n'), ['--final'], 2, /--final needs/],

@@ -49,6 +49,7 @@ describe('a snapshot for etcd', () => {
       assert.deepEqual(await readFile(path), await save(address))
 
       for (const name of ['root', 'ann']) await ask('Auth.UserAdd', { name, password: 'secret' })
+      await ask('Auth.UserAdd', { name: 'moved', options: { no_password: true } })
       await ask('Auth.UserGrantRole', { user: 'root', role: 'root' })
       await ask('Auth.AuthEnable', {})
       const saveAs = async (name: string): Promise<Buffer> => {
@@ -69,8 +70,9 @@ describe('a snapshot for etcd', () => {
     assert.deepEqual([revision, leases, authEnabled], [2, [{ id: 7n, ttlSeconds: 3600 }], true])
     assert.deepEqual(
       users.map(({ name, roles }) => [name, ...roles]),
-      [['ann'], ['root', 'root']],
+      [['ann'], ['moved'], ['root', 'root']],
     )
+    assert.ok(!users.some(({ options }) => options?.noPassword), 'etcd would never take their passwords')
     await convert('--from', backup, '--disable-auth')
     assert.equal((await contentsOf(path)).authEnabled, false)
   })

@@ -223,7 +223,8 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
           password: NO_BYTES,
           // etcd finds a user's roles, and a role's permissions, by binary search.
           roles: user.roles.toSorted(compareNames),
-          options: { noPassword: user.password.length === 0 },
+          // Such a user could never get a password in etcd. One who came from there may only have lost it on the way.
+          options: { noPassword: false },
         }),
       ]),
     )
