@@ -195,9 +195,10 @@ export class Follower implements RoleBehaviour {
     )
   }
 
-  #heartbeat({ from, leaderCommit, readContext, leaseFrom }: Heartbeat): void {
+  #heartbeat({ from, leaderCommit, readContext, leaseFrom, isNews }: Heartbeat): void {
     const { id, currentTerm, options, output } = this.#state
     this.#state.commit(leaderCommit)
+    if (isNews) return
     const reply = { type: 'heartbeatReply', from: id, to: from, term: currentTerm, readContext } as const
     if (leaseFrom === undefined || !this.#state.abstain()) output.send(reply)
     else output.send({ ...reply, leaseUntil: leaseFrom + options.leaseMs })

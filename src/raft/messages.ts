@@ -52,6 +52,8 @@ export interface Heartbeat extends Envelope {
   readonly readContext: number
   /** The leader's clock, if it asks the receiver to vote for nobody for an election time-out (§6.4.1). */
   readonly leaseFrom?: number
+  /** It only tells of a commit, and needs no reply. */
+  readonly isNews?: true
 }
 
 export interface HeartbeatReply extends Envelope {

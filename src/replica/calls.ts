@@ -19,6 +19,8 @@ export interface Reply {
   readonly user: string | undefined
   /** True if the user has shown a token, and not the password. */
   readonly hasToken?: boolean
+  /** True if another node has forwarded the request. */
+  readonly forwarded?: boolean
   /** The caller's span. It is valid only while the request is being handed to the store. */
   readonly trace?: TraceContext | undefined
   /** True if reads should be refused: the client is gone, or has left too many bytes unread. */
@@ -62,6 +64,8 @@ export interface WriteCall {
   readonly featureLevel?: number
   /** After it, other users may do other things. */
   readonly changesRights?: boolean
+  /** Another node has forwarded it, and answers its client once it has applied it, too. */
+  readonly forwarded?: boolean | undefined
   /** Given if the client wants to know when it counts as done. */
   readonly fast?: FastWrite | undefined
 }

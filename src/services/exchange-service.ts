@@ -116,7 +116,7 @@ type Stage = 'greeting' | 'serving' | 'relaying' | 'closed'
 class ClientStream implements IncomingListener, Reply {
   readonly #host: ClientHost
   readonly #client: IncomingStream
-  readonly #forwarded: boolean
+  readonly forwarded: boolean
   readonly #over: () => void
   readonly #keepalive: StreamKeepalive
   readonly #answers = new ServerFrameWriter()
@@ -145,7 +145,7 @@ class ClientStream implements IncomingListener, Reply {
   constructor(host: ClientHost, client: IncomingStream, forwarded: boolean, over: () => void) {
     this.#host = host
     this.#client = client
-    this.#forwarded = forwarded
+    this.forwarded = forwarded
     this.#over = over
     this.#keepalive = new StreamKeepalive(
       host.clock,
@@ -252,7 +252,7 @@ class ClientStream implements IncomingListener, Reply {
       return
     }
     const leader = host.leader()
-    if (hello.forward && leader !== undefined && leader.id !== host.id && !this.#forwarded) {
+    if (hello.forward && leader !== undefined && leader.id !== host.id && !this.forwarded) {
       this.#stage = 'relaying'
       const toClient = (bytes: Uint8Array): void => this.#send(bytes)
       const dial = (listener: MessageListener): MessageStream =>
@@ -263,7 +263,7 @@ class ClientStream implements IncomingListener, Reply {
     }
     this.#stage = 'serving'
     this.#protocol = Math.min(hello.protocolMax, max)
-    this.#wantsApplied = this.#forwarded && hello.wantsApplied === true
+    this.#wantsApplied = this.forwarded && hello.wantsApplied === true
     this.#greet()
   }
 

@@ -126,6 +126,10 @@ export abstract class RoutedRequest<Request, Answer> implements Reply {
     return this.ways.callers.hasToken(this.caller)
   }
 
+  get forwarded(): boolean {
+    return this.caller.forwarded ?? false
+  }
+
   get trace(): TraceContext | undefined {
     return this.caller.trace
   }

@@ -73,6 +73,7 @@ function writeMessage(writer: Writer, message: Message): void {
       writer.optionalUint(1, message.leaderCommit)
       writer.optionalUint(2, message.readContext)
       writer.optionalUint(3, message.leaseFrom ?? 0)
+      writer.optionalBool(4, message.isNews === true)
       break
     case 'heartbeatReply':
       writer.optionalUint(1, message.readContext)
@@ -200,7 +201,8 @@ function readBody(envelope: Envelope, field: number, body: Reader): Message {
       }
     }
     case BODY_FIELD.heartbeat: {
-      const [leaderCommit, readContext, leaseFrom] = readNumbers(body)
+      const [leaderCommit, readContext, leaseFrom, isNews] = readNumbers(body)
+      if (isNews !== 0) return { type: 'heartbeat', from, to, term, leaderCommit, readContext, isNews: true }
       const heartbeat = { type: 'heartbeat', from, to, term, leaderCommit, readContext } as const
       return leaseFrom === 0 ? heartbeat : { ...heartbeat, leaseFrom }
     }

@@ -165,4 +165,11 @@ describe('AppendEntries, receiver implementation (Figure 3.1)', () => {
       ['heartbeatReply', 5],
     )
   })
+
+  it('a heartbeat that only tells of a commit is not answered', () => {
+    const lone = new Lone()
+    lone.receive(append({ entries: entriesOfTerms([1, 1]) }))
+    assert.deepEqual(lone.receive(heartbeat({ leaderCommit: 2, isNews: true })), [])
+    assert.equal(lone.server.view.commitIndex, 2)
+  })
 })

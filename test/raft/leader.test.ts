@@ -153,6 +153,7 @@ describe('rules for leaders (Figure 3.1)', () => {
       lone.server.step({ type: 'tellCommit' })
       assert.equal(lone.server.hasCommitNews, false)
       const sent = lone.sent().filter((message) => message.type === 'heartbeat')
+      assert.ok(sent.every(({ isNews }) => isNews))
       return sent.map(({ to, leaderCommit }) => [to, leaderCommit])
     }
     lone.server.propose(command('set a 1'))

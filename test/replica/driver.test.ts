@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { BrokenInvariantError, DiskError } from '../../src/errors.ts'
 import { LOG_START } from '../../src/raft/types.ts'
+import { BURST_WRITES, PAUSE_MS } from '../../src/replica/writes/commit-news.ts'
 import { sealEntries } from '../../src/wire/entry.ts'
 import { Driven, RecordedRead, RecordedWrite, TICK_MS } from './support/driven.ts'
 
@@ -33,6 +34,41 @@ describe('the followers', () => {
     driven.driver.write(third!)
     await driven.clock.settle()
     assert.deepEqual(await toldAfter(3), [], 'a write is in progress')
+  })
+
+  describe('during a burst of writes', () => {
+    /** A leader after a burst. `commit` makes one more write, and resolves to whether n2 was told of its commit at once. */
+    async function inBurst() {
+      const driven = await Driven.leading(THREE)
+      const { term } = driven.driver.status
+      const reply = { type: 'appendReply', from: 'n2', to: 'n1', term, success: true } as const
+      const wasTold = (): boolean =>
+        driven.takeSent().some((each) => each.type === 'heartbeat' && each.isNews)
+      let matchIndex = 1
+      const commit = async (forwarded = false): Promise<boolean> => {
+        driven.driver.write(Object.assign(new RecordedWrite('k'), { forwarded }))
+        await driven.clock.settle()
+        await driven.receive({ ...reply, matchIndex: ++matchIndex, conflictIndex: 0, conflictTerm: 0 })
+        return wasTold()
+      }
+      await driven.clock.advance(PAUSE_MS)
+      for (let i = 0; i < BURST_WRITES; i++) assert.equal(await commit(), true)
+      assert.equal(await commit(), false)
+      return { driven, commit, wasTold }
+    }
+
+    it('are told by the next entries, and of the last commit after a pause', async () => {
+      const { driven, commit, wasTold } = await inBurst()
+      assert.equal(await commit(), false)
+      await driven.clock.advance(PAUSE_MS)
+      assert.equal(wasTold(), true)
+      assert.equal(await commit(), true, 'the burst is over')
+    })
+
+    it('are told at once of a write that one of them has forwarded, because its client waits for that', async () => {
+      const { commit } = await inBurst()
+      for (let i = 0; i < 2 * BURST_WRITES; i++) assert.equal(await commit(true), true)
+    })
   })
 })
 

@@ -166,8 +166,11 @@ describe('a request that a follower passes on', () => {
   })
 
   it('is answered when this node has applied what it has changed', async () => {
-    const changes = (call: WriteCall): void =>
+    const forwarded: WriteCall['forwarded'][] = []
+    const changes = (call: WriteCall): void => {
+      forwarded.push(call.forwarded)
       call.reply.written(call.id, { revision: 9, succeeded: true, current: undefined, session: 0 })
+    }
     const port = { forwarded: true }
     const leader = await listen(changes, new Map(), undefined, port, new TestLog(7))
     const own = new TestLog(6)
@@ -181,6 +184,7 @@ describe('a request that a follower passes on', () => {
     assert.equal(isAnswered, false)
     own.apply(7)
     assert.equal(await answered, 'the put succeeded')
+    assert.deepEqual(forwarded, [true], 'so the leader knows that the news of the commit is awaited')
   })
 
   it('does not wait for this node if it has written nothing', async () => {

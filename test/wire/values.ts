@@ -344,6 +344,13 @@ export const message: fc.Arbitrary<Message> = fc.oneof(
     },
     { requiredKeys: ['type', 'from', 'to', 'term', 'leaderCommit', 'readContext'] },
   ),
+  fc.record({
+    type: fc.constant('heartbeat' as const),
+    ...envelope,
+    leaderCommit: uint,
+    readContext: uint,
+    isNews: fc.constant(true as const),
+  }),
   fc.record(
     {
       type: fc.constant('heartbeatReply' as const),

@@ -74,8 +74,8 @@ export const REPLICATION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/leader.ts',
-        find: `    const leaderCommit = Math.min(commitIndex, progress.matchIndex)`,
-        replace: `    const leaderCommit = Math.max(commitIndex, progress.matchIndex)`,
+        find: `    progress.toldCommit = Math.min(this.#state.commitIndex, progress.matchIndex)`,
+        replace: `    progress.toldCommit = Math.max(this.#state.commitIndex, progress.matchIndex)`,
       },
       {
         file: 'src/raft/follower.ts',
