@@ -1,4 +1,4 @@
-import type { ArchiveStatus } from '../client/archive.ts'
+import type { ArchiveStatus } from '../client/operator-call.ts'
 import type { ClusterStatus } from '../client/status.ts'
 
 /** The state of the archive as the leader sees it; undefined if there is no archive. */

@@ -1,18 +1,32 @@
-import type { UnaryMethod } from '../wire/services.ts'
+import type { ArchiveStatus, SetArchiveRequest } from '../wire/archive.ts'
+import type { FollowRequest, FollowResponse } from '../wire/follow.ts'
+import { followMethod, setArchiveMethod, type UnaryMethod } from '../wire/services.ts'
 import { PermissionDeniedError } from '../errors.ts'
 import { dialTls, type Login, loginHeaders, type TlsOptions, withoutScheme } from './credentials.ts'
 import { ask, UnreachedError } from './unary-call.ts'
 
+export type { ArchiveStatus }
+
 /** The cluster to ask, and how. */
-export interface OperatorOptions {
+interface OperatorOptions {
   readonly endpoints: readonly string[]
   readonly timeoutMs: number
   readonly tls?: TlsOptions | undefined
   readonly login?: Login | undefined
 }
 
+/** Starts, changes or stops the archive. Rejects like `ask`. */
+export function setArchive(request: SetArchiveRequest, options: OperatorOptions): Promise<ArchiveStatus> {
+  return askAsOperator(setArchiveMethod, request, options)
+}
+
+/** Makes a cluster follow another one, or promotes it. Rejects like `ask`. */
+export function askFollow(request: FollowRequest, options: OperatorOptions): Promise<FollowResponse> {
+  return askAsOperator(followMethod, request, options)
+}
+
 /** Calls a method for operators. Tries each endpoint, as only the node on this machine may allow it. Rejects like `ask`. */
-export async function askAsOperator<Request, Response>(
+async function askAsOperator<Request, Response>(
   method: UnaryMethod<Request, Response>,
   request: Request,
   { endpoints, timeoutMs, tls, login }: OperatorOptions,

@@ -32,8 +32,6 @@ export const errors = Object.freeze({
   leaseNotFound: error(NOT_FOUND, 'requested lease not found'),
   leaseExists: error(FAILED_PRECONDITION, 'lease already exists'),
   leaseTooLong: error(OUT_OF_RANGE, 'too large lease TTL'),
-  watchCanceled: error(CANCELLED, 'watch canceled'),
-  memberExists: error(FAILED_PRECONDITION, 'member ID already exist'),
   peerUrlExists: error(FAILED_PRECONDITION, 'Peer URLs already exists'),
   unhealthy: error(UNAVAILABLE, 'unhealthy cluster'),
   notEnoughStarted: error(FAILED_PRECONDITION, 're-configuration failed due to not enough started members'),

@@ -1,6 +1,6 @@
 import { resolve } from 'node:path'
 import type { Command } from 'commander'
-import { type ArchiveStatus, setArchive } from '../../client/archive.ts'
+import { type ArchiveStatus, setArchive } from '../../client/operator-call.ts'
 import { UnavailableError } from '../../errors.ts'
 import { summaryOf } from '../../overview.ts'
 import { archiveInWords, archiveOf, isFailing, formatDuration } from '../archive-status.ts'

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { askFollow } from '../../client/follow.ts'
+import { askFollow } from '../../client/operator-call.ts'
 import { UnavailableError } from '../../errors.ts'
 import { summaryOf } from '../../overview.ts'
 import type { Invocation } from '../context.ts'

@@ -3,7 +3,7 @@ import { it } from 'node:test'
 import { Archive } from '../../../src/archive/archive.ts'
 import { openStore } from '../../../src/archive/stores/open.ts'
 import { archiveOf } from '../../../src/cli/archive-status.ts'
-import { setArchive } from '../../../src/client/archive.ts'
+import { setArchive } from '../../../src/client/operator-call.ts'
 import { TestCluster } from '../../support/cluster.ts'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
 
