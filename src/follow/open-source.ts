@@ -3,6 +3,7 @@ import type { Clock } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import { InvalidArgumentError } from '../errors.ts'
 import type { Access, Source } from './source.ts'
+import { textIn } from '../text.ts'
 
 /** The beginning of etcd's endpoints; `etcds` has TLS. */
 const ETCD = /^etcds?:\/\//
@@ -45,7 +46,7 @@ function loginOf({ followUser: user, followPasswordFile: file }: NodeConfig): Ac
       'start the nodes with both --follow-user and --follow-password-file, or neither',
     )
   try {
-    return { user, password: readFileSync(file, 'utf8').replace(/\r?\n$/, '') }
+    return { user, password: textIn(readFileSync(file)).replace(/\r?\n$/, '') }
   } catch (cause) {
     throw new InvalidArgumentError(`--follow-password-file cannot be read: ${(cause as Error).message}`, {
       cause,

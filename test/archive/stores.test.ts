@@ -171,7 +171,7 @@ describe('S3 as an object store', () => {
     writeFileSync(env.AWS_CONFIG_FILE, '[default]\nregion = no\n[profile a.b]\nregion = eu-west-1\n')
     writeFileSync(
       env.AWS_SHARED_CREDENTIALS_FILE,
-      '[a.b]\naws_access_key_id = 01\naws_secret_access_key = x/+#;=\n',
+      '\ufeff[a.b]\naws_access_key_id = 01\naws_secret_access_key = x/+#;=\n',
     )
     const settings = await s3Settings(env)
     assert.deepEqual(settings.credentials, { accessKeyId: '01', secretAccessKey: 'x/+#;=' })

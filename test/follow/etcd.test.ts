@@ -88,7 +88,7 @@ describe('balsa follow etcd://', () => {
     assert.match((await follow()).errors, /--follow-password-file cannot be read/)
     await writeFile(followPasswordFile, 'wrong')
     assert.match((await follow()).errors, /authentication failed.*--follow-user/s)
-    await writeFile(followPasswordFile, login.password)
+    await writeFile(followPasswordFile, `\ufeff${login.password}\r\n`, 'utf16le')
     assert.match((await follow('127.0.0.1')).errors, /is not an address/)
 
     const copied = await there.putMany(Array.from({ length: 100 }, (_, i) => [`a/${i}`, 'old'] as const))

@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { parse } from 'ini'
 import { InvalidArgumentError, PermissionDeniedError } from '../../errors.ts'
+import { encodingOf } from '../../text.ts'
 
 export interface S3Settings {
   readonly credentials: Credentials
@@ -26,7 +27,7 @@ export async function s3Settings(env: NodeJS.ProcessEnv): Promise<S3Settings> {
   const read = (path: string | undefined, usual: string): Promise<string> | string => {
     if (path) return namedFile(path)
     // A service may be barred from its home.
-    return env.HOME ? readFile(join(env.HOME, '.aws', usual), 'utf8').catch(() => '') : ''
+    return env.HOME ? readFile(join(env.HOME, '.aws', usual)).then(textOf, () => '') : ''
   }
   const profile = {
     ...sectionOf(await read(env.AWS_CONFIG_FILE, 'config'), name === 'default' ? name : `profile ${name}`),
@@ -81,8 +82,13 @@ function sectionOf(text: string, name: string): Profile {
   )
 }
 
+/** Skips a byte order mark, and reads UTF-16. Other bytes that are not UTF-8 can only stand in comments, so they are no error. */
+function textOf(bytes: Uint8Array): string {
+  return new TextDecoder(encodingOf(bytes) === 'utf-16le' ? 'utf-16le' : 'utf-8').decode(bytes)
+}
+
 function namedFile(path: string): Promise<string> {
-  return readFile(path, 'utf8').catch((cause: NodeJS.ErrnoException) => {
+  return readFile(path).then(textOf, (cause: NodeJS.ErrnoException) => {
     throw new InvalidArgumentError(
       `The settings for S3 name the file ${path}, which cannot be read (${cause.code}).`,
       { cause },
