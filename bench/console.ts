@@ -7,10 +7,13 @@ import { usageOf } from './processes.ts'
 
 const TABS = 10
 
+/** The pages by name. Cluster comes last, because one of its tabs then shows the killed nodes. */
+const ROUTES = { Keys: 'keys?prefix=users/&key=users/1', Raft: 'raft', Cluster: 'cluster' }
+
 /** Each measurement of processor time lasts this long, after half as long for the node to settle. */
 const MEASURE_MS = 30_000
 
-/** Measures what visible tabs of the page Cluster cost the leader that serves them, and how soon one shows a killed node. */
+/** Measures what visible tabs of each page cost the leader that serves them, and how soon one shows a killed node. */
 export async function measureConsole({
   basePort,
 }: {
@@ -21,29 +24,32 @@ export async function measureConsole({
   await using browser = await launchBrowser()
   const { leader: leaderId, term } = await client.status()
   const leader = cluster.nodes.find(({ id }) => id === leaderId)!
-  const idle = await percentOfCore(leader)
+  await client.putMany(Array.from({ length: 1000 }, (_, i) => [`users/${i}`, `user ${i}`] as const))
+  const costs = { 'leader without tabs, % of a core': await percentOfCore(leader) } as Record<string, string>
   const pages: Page[] = []
-  while (pages.length < TABS) pages.push((await openConsole(browser, leader.clientAddress, 'cluster')).page)
-  const watched = await percentOfCore(leader)
+  for (const [name, route] of Object.entries(ROUTES)) {
+    await Promise.all(pages.splice(0).map((page) => page.close()))
+    while (pages.length < TABS) pages.push((await openConsole(browser, leader.clientAddress, route)).page)
+    costs[`leader with ${TABS} tabs of ${name}, % of a core`] = await percentOfCore(leader)
+  }
   if ((await client.status()).term !== term) throw new Error('the leader has changed: measure again')
   // Ten tabs that draw at the same moment would measure the cores of this machine.
   const page = pages.pop()!
   await Promise.all(pages.map((other) => other.close()))
   const follower = cluster.nodes.find((node) => node !== leader)!
   return {
-    'leader without tabs, % of a core': idle.toFixed(2),
-    [`leader with ${TABS} tabs, % of a core`]: watched.toFixed(2),
+    ...costs,
     'killed follower shown after, ms': await timeToShow(page, follower, '.cluster-node.bad'),
     'killed serving node shown after, ms': await timeToShow(page, leader, '.cluster-lost'),
   }
 }
 
-async function percentOfCore({ pid }: LocalNode): Promise<number> {
+async function percentOfCore({ pid }: LocalNode): Promise<string> {
   await sleep(MEASURE_MS / 2)
   const before = usageOf(pid)
   if (before === undefined) throw new Error('processor time is read from /proc, which needs Linux')
   await sleep(MEASURE_MS)
-  return (100 * (usageOf(pid)!.cpuMs - before.cpuMs)) / MEASURE_MS
+  return ((100 * (usageOf(pid)!.cpuMs - before.cpuMs)) / MEASURE_MS).toFixed(2)
 }
 
 /** Kills a node, and returns the milliseconds until the page shows it. The page notes the time, because asking it takes a while. */

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import type { Api, RequestOf } from '../../src/console/api.ts'
+import type { KeyState } from '../../src/console/keys/types.ts'
 import { callConsole } from '../support/console.ts'
 import { allFeatures, LiveCluster } from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
@@ -13,8 +14,8 @@ describe("the console's methods for keys, at a follower", () => {
     callConsole(follower, name, request, token)
   const save = (key: string, value: string, seen = 0) => call('saveKey', { key, base64: btoa(value), seen })
   const list = async (prefix: string, token?: string) => {
-    const { rows } = await call('listKeys', { prefix, from: '' }, token)
-    return rows.map((row) => ('count' in row ? `${row.key} ${row.count}` : row.key))
+    const { page } = await call('listKeys', { prefix, from: '' }, token)
+    return page!.rows.map((row) => ('count' in row ? `${row.key} ${row.count}` : row.key))
   }
 
   before(async () => {
@@ -36,8 +37,23 @@ describe("the console's methods for keys, at a follower", () => {
     assert.deepEqual(await list(''), ['app/ 6', 'many/ 2600', '\xff\xff/ 1'])
     assert.deepEqual(await list('app/'), ['app/', 'app/Name', 'app/a/ 2', 'app/b/ 1', 'app/c/ 1'])
     assert.deepEqual(await list('\xff\xff/'), ['\xff\xff/\0'])
-    const { rows, next, total } = await call('listKeys', { prefix: 'many/', from: 'many/1050' })
+    const { rows, next, total } = (await call('listKeys', { prefix: 'many/', from: 'many/1050' })).page!
     assert.deepEqual([rows[0]?.key, rows.length, next, total], ['many/1050', 50, 'many/1100', 2600])
+  })
+
+  it('lists again only if the node has applied something since', async () => {
+    const request = { prefix: 'many/', from: '' }
+    let applied: number | undefined
+    // The leader writes time stamps now and then.
+    await until('an answer without a page', async () => {
+      const answer = await call('listKeys', { ...request, applied })
+      ;({ applied } = answer)
+      return answer.page === undefined
+    })
+    const { entry } = await call('readKey', { key: 'many/1000', seen: 0 })
+    const { revision } = await save('many/1000', '0', (entry as KeyState).modRevision)
+    const { page } = await call('listKeys', { ...request, applied })
+    assert.equal((page?.rows[0] as KeyState).modRevision, revision)
   })
 
   it('searches for text in either case, and for bytes', async () => {

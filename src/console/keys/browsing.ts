@@ -89,6 +89,8 @@ export function browsingMethods({
 
   return {
     async listKeys(request, caller) {
+      const applied = replica.machine.applied.index
+      if (request.applied === applied) return { applied }
       const prefix = bytesIn(request, 'prefix')
       const query = { limit: PAGE_ROWS + 1, delimiter: Buffer.from('/'), foldAfter: prefix.length }
       const entries: KeyEntry[] = []
@@ -102,7 +104,10 @@ export function browsingMethods({
             : { key: keyString(entry.key), count: await count(caller, entry.key) },
         )
       const next = entries[PAGE_ROWS]
-      return { rows, next: next && keyString(next.key), ...(await summary(caller, prefix)) }
+      return {
+        applied,
+        page: { rows, next: next && keyString(next.key), ...(await summary(caller, prefix)) },
+      }
     },
 
     async searchKeys(request, caller) {

@@ -47,7 +47,11 @@ export interface Attempt {
 
 /** The methods of the page Keys. `seen` is the `modRevision` that the user has looked at, or 0 for a missing key. */
 export interface KeysApi {
-  listKeys(request: { prefix: Bytes; from: Bytes }): KeyPage
+  /** Lists nothing if the node has applied no entry since the answer whose `applied` is given. */
+  listKeys(request: { prefix: Bytes; from: Bytes; applied?: number | undefined }): {
+    page?: KeyPage
+    applied: number
+  }
   /** Searches one stretch of keys. So there can be a `next` even if there are few rows, or none. */
   searchKeys(request: { prefix: Bytes; from: Bytes; part: Bytes }): KeyPage & { searched: number }
   /** Leaves the value out if the key is still as it was seen. */

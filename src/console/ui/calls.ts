@@ -71,7 +71,7 @@ export interface Called<Answer> {
   readonly reload: () => void
 }
 
-/** Calls a method whenever the request changes and, with `everyMs`, that long after each answer. A hidden tab does not poll. */
+/** Calls a method whenever the request changes and, with `everyMs`, at that interval. A hidden tab does not poll. */
 export function useCall<Name extends keyof Api>(
   name: Name,
   request: RequestOf<Name>,
@@ -92,13 +92,21 @@ export function useCall<Name extends keyof Api>(
         if (signal.aborted) return
         setLast((before) => ({ ...(before.asked === asked && before), asked, ...outcome }))
         if (everyMs === undefined) return
-        await pause(everyMs)
+        await nextPoll(everyMs)
       }
     }
     void poll()
     return () => ended.abort()
   }, [asked, everyMs, reloads])
   return { ...(last.asked === asked && last), reload: () => setReloads((count) => count + 1) }
+}
+
+/**
+ * Waits for the next poll of those at this interval, and then until the tab is visible. All tabs poll at the same moments, so
+ * that the node wakes up once for them.
+ */
+export async function nextPoll(everyMs: number): Promise<void> {
+  await pause(everyMs - (Date.now() % everyMs))
 }
 
 /** Waits for so many milliseconds, and then until the tab is visible. */

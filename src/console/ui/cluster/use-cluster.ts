@@ -1,6 +1,6 @@
 import { useEffect, useState } from 'preact/hooks'
 import { type ClusterOverview, type Sample, withActivity } from '../../cluster/messages.ts'
-import { call, type CallError, pause } from '../calls.ts'
+import { call, type CallError, nextPoll } from '../calls.ts'
 
 /** The time between two requests, in milliseconds: short enough to see a dead node within a second. */
 const POLL_MS = 800
@@ -37,8 +37,7 @@ export function useCluster(): { readonly seen?: Seen; readonly error?: CallError
         } catch (error) {
           setState((before) => ({ ...before, error: error as CallError }))
         }
-        // All tabs ask at the same moments, so the node wakes up once for them.
-        await pause(POLL_MS - (Date.now() % POLL_MS))
+        await nextPoll(POLL_MS)
       }
     }
     void poll()

@@ -1,7 +1,7 @@
 import { useEffect, useState } from 'preact/hooks'
 import type { AnswerOf } from '../../api.ts'
 import { type Bytes, type KeyPage, type KeyValue, PAGE_ROWS } from '../../keys/types.ts'
-import { call, pause } from '../calls.ts'
+import { call, nextPoll, pause } from '../calls.ts'
 
 // The page's polls that `useCall` cannot do, because each request depends on the answer before it.
 
@@ -16,12 +16,12 @@ interface Live<Shown> {
   readonly error?: Error | undefined
 }
 
-/** Reads once, passes what it finds to `show`, and resolves to the milliseconds until the next time. */
+/** Reads once, passes what it finds to `show`, and may resolve to milliseconds of rest before the next poll. */
 type Poll<Shown> = (
   show: (shown: Shown) => void,
   signal: AbortSignal,
   last: Shown | undefined,
-) => Promise<number>
+) => Promise<number | void>
 
 /** Polls for as long as `subject` stays the same, and at once when the number of the user's `writes` changes. */
 function useLive<Shown>(subject: unknown[], writes: number, poll: Poll<Shown> | undefined): Live<Shown> {
@@ -38,7 +38,8 @@ function useLive<Shown>(subject: unknown[], writes: number, poll: Poll<Shown> | 
     const run = async (): Promise<void> => {
       while (poll !== undefined && !ended.signal.aborted) {
         const restMs = await poll(show, ended.signal, last).catch((error: Error) => show(last, error))
-        await pause(restMs ?? POLL_MS)
+        await pause(restMs ?? 0)
+        await nextPoll(POLL_MS)
       }
     }
     void run()
@@ -49,13 +50,18 @@ function useLive<Shown>(subject: unknown[], writes: number, poll: Poll<Shown> | 
 
 /** Follows a page of the tree or, with a `part`, of the keys that contain it. `searched` is there until the search has ended. */
 export function useKeyPage(prefix: Bytes, part: Bytes, from: Bytes, writes: number) {
-  return useLive<KeyPage & { searched?: number | undefined }>(
+  return useLive<KeyPage & { searched?: number | undefined; applied?: number }>(
     [prefix, part, from],
     writes,
     async (show, signal, last) => {
       if (part === '') {
-        show(await call('listKeys', { prefix, from }, signal))
-        return POLL_MS
+        const { page = last!, applied } = await call(
+          'listKeys',
+          { prefix, from, applied: last?.applied },
+          signal,
+        )
+        show({ ...page, applied })
+        return
       }
       const began = performance.now()
       let rows: KeyPage['rows'] = []
@@ -65,7 +71,7 @@ export function useKeyPage(prefix: Bytes, part: Bytes, from: Bytes, writes: numb
         searched += found.searched
         if (found.next === undefined || rows.length > PAGE_ROWS) {
           show({ ...found, rows: rows.slice(0, PAGE_ROWS), next: rows[PAGE_ROWS]?.key, searched: undefined })
-          return Math.max(POLL_MS, SEARCH_REST * (performance.now() - began))
+          return SEARCH_REST * (performance.now() - began)
         }
         if (last === undefined) show({ ...found, rows, next: undefined, searched })
         next = found.next
@@ -82,7 +88,6 @@ export function useKey(key: Bytes, writes: number) {
     async (show, signal, last) => {
       const { entry, mayWrite } = await call('readKey', { key, seen: last?.entry?.modRevision ?? 0 }, signal)
       show({ entry: entry === 'unchanged' ? last?.entry : entry, mayWrite })
-      return POLL_MS
     },
   )
 }
@@ -92,7 +97,6 @@ export function useLeaseTimes(ids: readonly (string | undefined)[]): Record<stri
   const leases = [...new Set(ids)].filter((id) => id !== undefined)
   const poll: Poll<Record<string, number>> = async (show, signal) => {
     show(await call('leaseTimes', { leases }, signal))
-    return POLL_MS
   }
   const { shown = {}, error } = useLive(leases, 0, leases.length > 0 ? poll : undefined)
   return error ? {} : shown
