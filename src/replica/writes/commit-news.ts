@@ -1,4 +1,4 @@
-import type { Clock } from '../../clock.ts'
+import type { Clock, Timer } from '../../clock.ts'
 
 /** Writes with shorter pauses between them are a burst, in milliseconds. During a burst, the news waits this long. */
 export const PAUSE_MS = 2
@@ -26,14 +26,14 @@ export class CommitNews {
   #burst = 0
   #appliedAt = -Infinity
   #isSoon = false
-  #isWaiting = false
+  #waiting: Timer | undefined
 
   constructor(parts: NewsParts) {
     this.#parts = parts
   }
 
   /**
-   * A write has come.
+   * A write has come, whose entry will carry the news.
    *
    * @param isAlone no other write is under way
    * @param isForwarded a follower answers it only when it has the news, so the client's next write cannot bring that
@@ -41,6 +41,8 @@ export class CommitNews {
   wrote(isAlone: boolean, isForwarded: boolean): void {
     const hasPaused = isAlone && this.#parts.clock.now() - this.#appliedAt >= PAUSE_MS
     this.#burst = isForwarded || hasPaused ? 0 : this.#burst + 1
+    this.#waiting?.cancel()
+    this.#waiting = undefined
   }
 
   /** Entries were applied, and their writes answered. */
@@ -58,10 +60,9 @@ export class CommitNews {
         this.#isSoon = false
         this.#tell()
       })
-    } else if (!this.#isWaiting) {
-      this.#isWaiting = true
-      clock.after(PAUSE_MS, () => {
-        this.#isWaiting = false
+    } else {
+      this.#waiting ??= clock.after(PAUSE_MS, () => {
+        this.#waiting = undefined
         this.#tell()
       })
     }
