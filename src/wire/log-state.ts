@@ -45,12 +45,21 @@ const logState = converted<EncodedState, LogState>(
     abstainsMs: [12, uint],
     heldRecords: [13, uint],
   }),
-  // The properties come before those of the other object: V8 needs a microsecond for each one after a spread.
-  ({ boundary: { index, term, checksum }, ...state }) => ({
-    boundaryIndex: index,
-    boundaryTerm: term,
-    boundaryChecksum: checksum,
-    ...state,
+  // Written out, because it is part of every append, and V8 copies the rest of an object slowly.
+  (state) => ({
+    batchNumber: state.batchNumber,
+    currentTerm: state.currentTerm,
+    votedFor: state.votedFor,
+    firstIndex: state.firstIndex,
+    lastIndex: state.lastIndex,
+    lastChecksum: state.lastChecksum,
+    membershipIndex: state.membershipIndex,
+    stateDirectory: state.stateDirectory,
+    boundaryIndex: state.boundary.index,
+    boundaryTerm: state.boundary.term,
+    boundaryChecksum: state.boundary.checksum,
+    abstainsMs: state.abstainsMs,
+    heldRecords: state.heldRecords,
   }),
   ({ boundaryIndex: index, boundaryTerm: term, boundaryChecksum: checksum, ...state }) => ({
     boundary: { index, term, checksum },
