@@ -1,13 +1,10 @@
 /**
- * The environment of the nodes of a local cluster, for glibc's allocator. By itself, it puts large buffers among the small ones as soon
- * as one was freed, and can then hardly give memory back.
+ * The environment of the nodes of a local cluster. By itself, glibc's allocator gives each thread an arena, and each keeps what was
+ * freed in it. A lower threshold for mmap would save a little more, but long answers would pay for it with page faults.
  */
-export const ALLOCATOR_SETTINGS: Readonly<Record<string, string>> = Object.freeze({
-  MALLOC_ARENA_MAX: '2',
-  MALLOC_MMAP_THRESHOLD_: '131072',
-})
+export const ALLOCATOR_SETTINGS: Readonly<Record<string, string>> = Object.freeze({ MALLOC_ARENA_MAX: '2' })
 
-/** V8 lets its young generation grow to 32 MiB, with Node 24 on a large machine to 128. A node is no faster with more than 16. */
+/** V8 lets its young generation grow to 32 MiB, with Node 24 on a large machine to 128. A node is no faster with more than 16 MiB. */
 const YOUNG_GENERATION = '--max-semi-space-size'
 
 /**
