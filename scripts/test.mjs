@@ -22,6 +22,14 @@ const NOT_BY_DEFAULT = [
   'test/chaos/local',
   'test/cli/cluster-tls',
   'test/cli/end-to-end',
+  'test/cluster/leases',
+  'test/cluster/locks',
+  'test/cluster/tls',
+  'test/cluster/watch',
+  'test/check/random',
+  'test/deploy/kubernetes',
+  'test/kv/past-model',
+  'test/transport/peer-process',
   'test/scripts/runner',
   // `npm run verify` runs it.
   'test/architecture',
@@ -162,7 +170,11 @@ async function runAll(root, files, options) {
       const file = (takesHeavy ? heavy.shift() : undefined) ?? light.shift()
       if (file === undefined) return
       const began = performance.now()
-      const result = await runTestFile(root, file, { ...options, program: options.programOf?.(file) })
+      const result = await runTestFile(root, file, {
+        ...options,
+        program: options.programOf?.(file),
+        offline: !NOT_BY_DEFAULT.some((start) => file.startsWith(start)),
+      })
       if (options.signal.aborted) return
       results.set(file, result)
       report(file, result, performance.now() - began)

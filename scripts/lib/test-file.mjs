@@ -27,9 +27,10 @@ const KEEP_OUTPUT = 64 * 1024
  *
  * @param {string} root
  * @param {string} file relative to it
- * @param {{ timeoutMs: number, grep?: string, signal: AbortSignal, stopAtFailure?: boolean, program?: string }} options
+ * @param {{ timeoutMs: number, grep?: string, signal: AbortSignal, stopAtFailure?: boolean, program?: string, offline?: boolean }} options
  *   stopAtFailure: the first failing test is enough, the others need not run
  *   program: the file in JavaScript, if there is a bundle of it
+ *   offline: it talks to no other machine
  * @returns {Promise<FileResult>}
  */
 export async function runTestFile(root, file, options) {
@@ -42,7 +43,9 @@ export async function runTestFile(root, file, options) {
     const stop = options.stopAtFailure ? 'at failure' : 'never'
     // Hundreds of nodes start in the tests, and none of them has to be fast at once.
     const { BALSA_WARM_UP = 'off' } = process.env
-    const env = { BALSA_TEST_EVENTS: events, BALSA_TEST_STOP: stop, BALSA_WARM_UP }
+    // Node reads all extra CAs at each start, which takes a tenth of a second where they are the whole list of a system.
+    const NODE_EXTRA_CA_CERTS = options.offline ? undefined : process.env.NODE_EXTRA_CA_CERTS
+    const env = { BALSA_TEST_EVENTS: events, BALSA_TEST_STOP: stop, BALSA_WARM_UP, NODE_EXTRA_CA_CERTS }
     const ended = await runProcess(root, [...args, options.program ?? file], { ...options, env })
     return judge(readEvents(events), ended, options)
   } finally {
@@ -61,7 +64,7 @@ export async function runTestFile(root, file, options) {
 /**
  * @param {string} root
  * @param {string[]} args
- * @param {{ timeoutMs: number, signal: AbortSignal, env: Record<string, string> }} options
+ * @param {{ timeoutMs: number, signal: AbortSignal, env: NodeJS.ProcessEnv }} options
  * @returns {Promise<Ended>}
  */
 function runProcess(root, args, options) {
