@@ -230,16 +230,22 @@ export class LockedError extends BalsaError {
 
 // By names that a minifier keeps, unlike those of classes.
 const MARKED = {
-  ...{
-    BalsaError,
-    UnavailableError,
-    NotLeaderError,
-    TimeoutError,
-    OutcomeUnknownError,
-    InvalidArgumentError,
-  },
-  ...{ ResourceExhaustedError, SessionExpiredError, CompactedError, DamagedError, AbortedError },
-  ...{ UnauthenticatedError, PermissionDeniedError, RestoredError, WrongClusterError, LockedError },
+  BalsaError,
+  UnavailableError,
+  NotLeaderError,
+  TimeoutError,
+  OutcomeUnknownError,
+  InvalidArgumentError,
+  ResourceExhaustedError,
+  SessionExpiredError,
+  CompactedError,
+  DamagedError,
+  AbortedError,
+  UnauthenticatedError,
+  PermissionDeniedError,
+  RestoredError,
+  WrongClusterError,
+  LockedError,
 }
 for (const [name, marked] of Object.entries(MARKED)) {
   const mark = Symbol.for(`balsa.${name}`)

@@ -54,7 +54,10 @@ export async function askMembers(
 /** The request for these changes. */
 export function changeRequest(changes: readonly MemberChange[], force: boolean): MembersRequest {
   const given = changes.map(({ action, id, peerAddress = '', clientAddress = '' }) => ({
-    ...{ action, id, peerAddress, clientAddress },
+    action,
+    id,
+    peerAddress,
+    clientAddress,
     incarnation: 0,
     featureLevel: 0,
   }))

@@ -68,7 +68,8 @@ export function responsesHandler<Request>(
     let goOn = (): void => {}
     let gone = (): void => {}
     const caller: Caller = {
-      ...{ peerName: stream.peerName, authorization: stream.authorization },
+      peerName: stream.peerName,
+      authorization: stream.authorization,
       whenCancelled: (run) => void (gone = run),
     }
     const send: Send = async (response) => {

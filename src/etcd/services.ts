@@ -112,7 +112,8 @@ export function etcdServices({
     [snapshot, responsesHandler(snapshot, snapshotResponder(node, snapshot, writeSnapshot))],
   ]
   return {
-    ...{ protos, node },
+    protos,
+    node,
     unary: handlers,
     streams: new Map(
       streams.map(([method, handle]) => [method.path, (stream: EtcdStream) => handle(stream, method)]),

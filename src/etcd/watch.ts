@@ -126,7 +126,13 @@ export class WatchStream implements IncomingListener {
     const expiresAtMs = callers.expiryOf(this.#stream, Infinity)
     const watcher = new Watcher(
       {
-        ...{ node, form, stream: this.#stream, request, range, user, expiresAtMs },
+        node,
+        form,
+        stream: this.#stream,
+        request,
+        range,
+        user,
+        expiresAtMs,
         id: encoded(method, id === '0' ? {} : { watch_id: id }),
         isCongested: this.#isCongested,
       },

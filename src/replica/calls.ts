@@ -41,7 +41,8 @@ export interface Reply {
 
 /** Drops all answers. */
 export const NOBODY: Reply = Object.freeze({
-  ...{ user: undefined, congested: true },
+  user: undefined,
+  congested: true,
   written() {},
   found() {},
   refused() {},

@@ -90,7 +90,11 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
         configurations.at(-1)?.configuration ?? initial,
         joined === undefined ? config.peers : addressesIn(joined),
       ),
-      ...{ initial, directory, machine, restore, progress },
+      initial,
+      directory,
+      machine,
+      restore,
+      progress,
       recovered: { ...recovered, configurations },
     }
   } catch (error) {

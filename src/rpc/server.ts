@@ -326,7 +326,10 @@ class ClientConnection implements AcceptedConnection {
   ): UnaryContext {
     const { forwarded = false, maxRequestBytes } = this.#options
     return {
-      ...{ path, handler, timeoutMs, forwarded },
+      path,
+      handler,
+      timeoutMs,
+      forwarded,
       peerName: this.#callerOf(headers),
       authorization: authorizationIn(headers),
       isNode: forwarded && isFromNode(headers),
@@ -363,7 +366,8 @@ class ClientConnection implements AcceptedConnection {
     const backlog = this.#options.forwarded === true ? new Backlog(this.#nodeBacklog) : this.#backlog
     stream.backlog = backlog
     const accepted = new AcceptedStream(stream, {
-      ...{ path, headers },
+      path,
+      headers,
       peer: `${remoteAddress}:${remotePort}`,
       peerName: this.#callerOf(headers),
       certified: this.certified,

@@ -148,8 +148,23 @@ const SINGLE = 1
 
 /** The numbers of the types (`FieldDescriptorProto.Type`). */
 const TYPES: Readonly<Record<string, number>> = {
-  ...{ double: 1, float: 2, int64: 3, uint64: 4, int32: 5, fixed64: 6, fixed32: 7, bool: 8, string: 9 },
-  ...{ message: 11, bytes: 12, uint32: 13, enum: 14, sfixed32: 15, sfixed64: 16, sint32: 17, sint64: 18 },
+  double: 1,
+  float: 2,
+  int64: 3,
+  uint64: 4,
+  int32: 5,
+  fixed64: 6,
+  fixed32: 7,
+  bool: 8,
+  string: 9,
+  message: 11,
+  bytes: 12,
+  uint32: 13,
+  enum: 14,
+  sfixed32: 15,
+  sfixed64: 16,
+  sint32: 17,
+  sint64: 18,
 }
 
 function describeMessage(type: protobuf.Type): IDescriptorProto {
@@ -184,7 +199,9 @@ function isProto3Optional({ options }: Field): boolean {
 function describeField(field: Field, oneofs: readonly OneOf[]): IFieldDescriptorProto {
   const { id, name, partOf, repeated } = field
   const described = {
-    ...{ name, number: id, jsonName: protobuf.util.camelCase(name) },
+    name,
+    number: id,
+    jsonName: protobuf.util.camelCase(name),
     ...(partOf !== null && { oneofIndex: oneofs.indexOf(partOf) }),
     ...(isProto3Optional(field) && { proto3Optional: true }),
   }

@@ -68,7 +68,8 @@ export async function openClientPort(config: NodeConfig, logger: Logger, peers: 
   const backlog = new NodeBacklog()
   const pages = newPageServer()
   const server = new Server({
-    ...{ connections, backlog },
+    connections,
+    backlog,
     maxRequestBytes: config.maxRequestBytes + MESSAGE_OVERHEAD_BYTES,
     maxMessageBytes: MAX_MESSAGE_BYTES,
     refusalOf: (headers, connection) =>
@@ -102,7 +103,8 @@ export function newPeerPort(
   const clock = systemClock()
   const connections = new OpenConnections(rulesForPeers(peersOnly), { clock, logger })
   const server = new Server({
-    ...{ connections, backlog },
+    connections,
+    backlog,
     forwarded: true,
     maxRequestBytes: MAX_MESSAGE_BYTES,
     maxMessageBytes: MAX_MESSAGE_BYTES,

@@ -78,7 +78,8 @@ export function addReflection(server: Server): void {
   for (const version of ['v1', 'v1alpha']) {
     const method = {
       path: `/grpc.reflection.${version}.ServerReflection/ServerReflectionInfo`,
-      ...{ requestStream: true, responseStream: true },
+      requestStream: true,
+      responseStream: true,
       requestSerialize: ({ bytes }: Asked) => bytes,
       requestDeserialize: (bytes: Buffer): Asked => ({ ...question.decode(bytes), bytes }),
       responseSerialize: same,

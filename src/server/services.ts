@@ -124,7 +124,13 @@ export function addServices(parts: ServicesParts): {
   peers.answerCalls(new Map([[REPORT.path, reportHandler(() => parts.core.report())]]))
   peers.answerStreams(new Map([[kvMethods.Exchange.path, exchanges.handleForwarded]]))
   const etcd = etcdServices({
-    ...{ id, clusterId, ways, atLeader, callers, replica, clock: systemClock() },
+    id,
+    clusterId,
+    ways,
+    atLeader,
+    callers,
+    replica,
+    clock: systemClock(),
     maxRequestBytes: config.maxValueBytes,
     async writeSnapshot(leastRevision, signal) {
       const { EtcdSnapshotWriter } = await import('../storage/etcd-snapshot/writer.ts')
@@ -139,7 +145,12 @@ export function addServices(parts: ServicesParts): {
   const { Backup, StateDigests, Status } = clusterMethods()
   const digests = digestsHandler(id, clusterId, replica.digests)
   const description = {
-    ...{ config, members, clusterId, clusterName, version, pid: process.pid },
+    config,
+    members,
+    clusterId,
+    clusterName,
+    version,
+    pid: process.pid,
     clientAddress: parts.clientAddress,
     peerAddress: config.peerAdvertise,
     archive: () => parts.archiving.status,

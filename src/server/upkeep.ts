@@ -38,7 +38,9 @@ export class Upkeep {
     const { clusterId } = directory.identity
     const scrubber = new Scrubber(
       {
-        ...{ directory, clock, logger },
+        directory,
+        clock,
+        logger,
         snapshot: () => replica.lastCheckpoint(),
         failed: (error) => replica.fail(error),
       },
@@ -47,7 +49,10 @@ export class Upkeep {
     this.#scrubber = scrubber
     this.#watch = new StateWatch(
       {
-        ...{ digests: replica.digests, members, clock, logger },
+        digests: replica.digests,
+        members,
+        clock,
+        logger,
         async ask(id) {
           const answer = await forwarder.ask(clusterMethods().StateDigests, {}, id, ASK_MS)
           const ours = Buffer.from(answer.clusterId).equals(clusterId) && answer.id === id

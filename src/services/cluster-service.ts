@@ -88,7 +88,10 @@ export function transferAtLeader(
   callers: Pick<Callers, 'refusalOf'>,
 ): LeaderMethod<TransferLeadershipRequest, TransferLeadershipResponse> {
   return {
-    ...{ path: transferMethod.path, request: transferRequest, response: transferResponse, isRead: false },
+    path: transferMethod.path,
+    request: transferRequest,
+    response: transferResponse,
+    isRead: false,
     ask({ to }, reply) {
       const leader = replica.leaderHint()
       if (replica.status.role !== 'leader' && leader !== undefined && !reply.caller.forwarded) {

@@ -18,7 +18,10 @@ export function logLevelHere(
   callers: Pick<Callers, 'refusalOf'>,
 ): LeaderMethod<LogLevelRequest, LogLevelResponse> {
   return {
-    ...{ path: logLevelMethod.path, request: logLevelRequest, response: logLevelResponse, isRead: false },
+    path: logLevelMethod.path,
+    request: logLevelRequest,
+    response: logLevelResponse,
+    isRead: false,
     ask({ level, node }, reply) {
       if (node !== '' && node !== id)
         return reply.refused(ID, refusal('UNAVAILABLE', `this is another node, ${id}`))

@@ -25,7 +25,10 @@ export function membersAtLeader(
 ): LeaderMethod<MembersRequest, MembersResponse> {
   const { memberChanges } = replica
   return {
-    ...{ path: membersMethod.path, request: membersRequest, response: membersResponse, isRead: false },
+    path: membersMethod.path,
+    request: membersRequest,
+    response: membersResponse,
+    isRead: false,
     ask(request, reply) {
       if (replica.status.role !== 'leader') {
         const addressOf = (): string => replica.leaderHint()?.clientAddress ?? ''

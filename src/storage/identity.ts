@@ -106,7 +106,9 @@ export function newIdentity(
  */
 export function identityAlone({ formatVersion, clusterName, nodeId }: Identity): Identity {
   return Object.freeze({
-    ...{ formatVersion, clusterName, nodeId },
+    formatVersion,
+    clusterName,
+    nodeId,
     clusterId: randomBytes(16),
     members: Object.freeze([nodeId]),
     joined: undefined,
@@ -245,7 +247,11 @@ function identityOf(value: unknown): Identity | undefined {
   }
   if (!Array.isArray(members) || !members.every((id) => typeof id === 'string')) return undefined
   return Object.freeze({
-    ...{ formatVersion, clusterName, members, nodeId, incarnation },
+    formatVersion,
+    clusterName,
+    members,
+    nodeId,
+    incarnation,
     clusterId: Buffer.from(clusterId, 'hex'),
     joined: typeof joined === 'string' ? configurationCodec.decode(Buffer.from(joined, 'base64')) : undefined,
     alone: alone === true,

@@ -79,7 +79,10 @@ export class StreamTransport implements Transport {
     const { logger, maxUnsentBytes, clock, electionMs } = this.#options
     const peers = this.#addresses.latest
     const shared = {
-      ...{ self: this.#self, peers, clock, handler },
+      self: this.#self,
+      peers,
+      clock,
+      handler,
       handshakeMs: Math.max(electionMs, MIN_HANDSHAKE_MS),
       keepaliveMs: electionMs / KEEPALIVES,
     }

@@ -108,7 +108,8 @@ export class Watches {
     const next = request.revision === 0 ? machine.revision + 1 : request.revision
     const watcher: Watcher = {
       name: groupOf(request, form),
-      ...{ request, form },
+      request,
+      form,
       sink,
       stage: 'behind',
       from: { next, shown: 0 },

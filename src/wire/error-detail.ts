@@ -122,7 +122,12 @@ export const errorDetail: MessageType<ErrorDetail> = converted(
   }),
   ({ code, message, notExecuted, leader, lasting, oldestRevision, reason }: ErrorDetail) => ({
     code: CODES.indexOf(code) + 1,
-    ...{ message, notExecuted, leader, lasting, oldestRevision, reason },
+    message,
+    notExecuted,
+    leader,
+    lasting,
+    oldestRevision,
+    reason,
   }),
   detailOf,
 )
@@ -137,7 +142,10 @@ function detailOf(encoded: EncodedDetail): ErrorDetail {
   }
   const reason = given === undefined ? reasonInWords(code, message) : isReason(given) ? given : undefined
   return {
-    ...{ code, message, notExecuted, leader },
+    code,
+    message,
+    notExecuted,
+    leader,
     ...(lasting && { lasting }),
     ...(oldestRevision !== undefined && { oldestRevision }),
     ...(reason !== undefined && { reason }),

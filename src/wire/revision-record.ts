@@ -46,8 +46,15 @@ export interface RevisionRecord {
 
 /** A record of nothing, to spread into others. */
 export const EMPTY_RECORD: RevisionRecord = Object.freeze({
-  ...{ revision: 0, timeMs: undefined, user: undefined, changes: [], offset: 0, more: false },
-  ...{ leases: [], endedLeases: [], rights: undefined },
+  revision: 0,
+  timeMs: undefined,
+  user: undefined,
+  changes: [],
+  offset: 0,
+  more: false,
+  leases: [],
+  endedLeases: [],
+  rights: undefined,
 })
 
 const change = message<RecordedChange>({

@@ -41,8 +41,13 @@ export class Authority {
     // Two authorities with one name would be hard to tell apart.
     const name = [{ CN: [`Balsa authority ${randomBytes(4).toString('hex')}`] }]
     const certificate = await x509.X509CertificateGenerator.create({
-      ...{ subject: name, issuer: name, publicKey, signingKey: await signingKey(key) },
-      ...{ signingAlgorithm: SIGNATURE, notBefore: new Date(Date.now() - BACKDATED_MS), notAfter: until },
+      subject: name,
+      issuer: name,
+      publicKey,
+      signingKey: await signingKey(key),
+      signingAlgorithm: SIGNATURE,
+      notBefore: new Date(Date.now() - BACKDATED_MS),
+      notAfter: until,
       extensions: [
         // It signs certificates of nodes and clients, not of other authorities.
         new BasicConstraintsExtension(true, 0, true),
@@ -94,8 +99,11 @@ export class Authority {
     const serialNumbers = new Set(added.map((text) => new x509.X509Certificate(text).serialNumber))
     const revocationDate = new Date()
     const made = await x509.X509CrlGenerator.create({
-      ...{ issuer: this.#certificate.subjectName, signingKey: this.#key, signingAlgorithm: SIGNATURE },
-      ...{ thisUpdate: new Date(Date.now() - BACKDATED_MS), nextUpdate: until },
+      issuer: this.#certificate.subjectName,
+      signingKey: this.#key,
+      signingAlgorithm: SIGNATURE,
+      thisUpdate: new Date(Date.now() - BACKDATED_MS),
+      nextUpdate: until,
       entries: [
         ...before.map((entry) => ({
           serialNumber: entry.serialNumber,
@@ -121,8 +129,14 @@ export class Authority {
     until: Date,
   ): Promise<string> {
     const certificate = await this.#x509.X509CertificateGenerator.create({
-      ...{ subject, publicKey, extensions, issuer: this.#certificate.subjectName, signingKey: this.#key },
-      ...{ signingAlgorithm: SIGNATURE, notBefore: new Date(Date.now() - BACKDATED_MS), notAfter: until },
+      subject,
+      publicKey,
+      extensions,
+      issuer: this.#certificate.subjectName,
+      signingKey: this.#key,
+      signingAlgorithm: SIGNATURE,
+      notBefore: new Date(Date.now() - BACKDATED_MS),
+      notAfter: until,
     })
     return pem(certificate)
   }

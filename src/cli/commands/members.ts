@@ -54,7 +54,8 @@ export function addMembers(program: Command, invocation: Invocation): void {
     )
   }
   change('add', 'add a node as a learner: it gets all data, but does not vote yet', (id, flags) => ({
-    ...{ action: 'learner', id },
+    action: 'learner',
+    id,
     peerAddress: flags.peerAddress,
     clientAddress: flags.clientAddress,
   }))
@@ -66,7 +67,8 @@ export function addMembers(program: Command, invocation: Invocation): void {
   )
   change('remove', 'remove a node from the cluster', (id) => ({ action: 'remove', id })).option(...FORCE)
   change('update', 'tell the cluster the new addresses of a node', (id, flags) => ({
-    ...{ action: 'update', id },
+    action: 'update',
+    id,
     peerAddress: flags.peerAddress,
     clientAddress: flags.clientAddress,
   }))

@@ -314,7 +314,9 @@ async function fill(
     using progress = showProgress(stderr, 'Restoring', origin.size)
     let clusterName = ''
     const cluster: NewCluster = {
-      ...{ members: plan.members, nodes: plan.nodes, signal: options.signal },
+      members: plan.members,
+      nodes: plan.nodes,
+      signal: options.signal,
       nameOf: (oldName) => (clusterName = options.nameOf(oldName)),
       firstRevision: options.firstRevision,
       clock: systemClock({ keepAlive: true }),

@@ -58,7 +58,8 @@ export function addUser(program: Command, invocation: Invocation): void {
       .argument('<password>', passwordHelp),
     invocation,
     async ([user = '', password]) => ({
-      ...{ action: 'setPassword', user },
+      action: 'setPassword',
+      user,
       password: (await read(password, invocation)) ?? '',
     }),
   )
@@ -66,7 +67,8 @@ export function addUser(program: Command, invocation: Invocation): void {
     user.command('delete').description('delete a user').argument('<name>'),
     invocation,
     ([name = '']) => ({
-      ...{ action: 'deleteUser', user: name },
+      action: 'deleteUser',
+      user: name,
     }),
   )
   addToken(user, invocation)
@@ -98,7 +100,8 @@ export function addRole(program: Command, invocation: Invocation): void {
     ['delete', 'deleteRole', 'delete a role, and take it from all users'],
   ] as const) {
     changing(role.command(name).description(description).argument('<role>'), invocation, ([of = '']) => ({
-      ...{ action, role: of },
+      action,
+      role: of,
     }))
   }
   const ranged = (command: Command): Command =>

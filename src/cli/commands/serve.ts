@@ -83,7 +83,9 @@ async function serve(
   let node: RunningNode | string
   try {
     const started = context.startNode(config, {
-      ...{ logger, version: context.version, traces: true },
+      logger,
+      version: context.version,
+      traces: true,
       join: joining?.cluster,
       controlNode: withParent ? controlIn(env) : undefined,
     })

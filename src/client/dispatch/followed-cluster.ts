@@ -203,14 +203,13 @@ export class FirstContact {
         answered()
       },
       lost: answered,
-      ...{
-        told: ignored,
-        answered: ignored,
-        held: ignored,
-        drained: ignored,
-        quiet: ignored,
-        revived: ignored,
-      },
+
+      told: ignored,
+      answered: ignored,
+      held: ignored,
+      drained: ignored,
+      quiet: ignored,
+      revived: ignored,
     })
   }
 }

@@ -14,7 +14,8 @@ interface OfUrls {
 }
 
 const NO_CHANGE: MemberChangeRequest = Object.freeze({
-  ...{ action: '', id: '' },
+  action: '',
+  id: '',
   peerAddress: '',
   clientAddress: '',
   incarnation: 0,

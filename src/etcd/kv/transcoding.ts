@@ -77,7 +77,12 @@ function plainFields(message: Uint8Array, last: number): Uint8Array[] | undefine
 
 /** The tag of etcd for each of Balsa's: key, value, the revision that created it, the latest one, version and lease. */
 const TAGS: readonly number[] = Object.assign(Array<number>(0x31).fill(0), {
-  ...{ 0x0a: 0x0a, 0x12: 0x2a, 0x18: 0x10, 0x20: 0x18, 0x28: 0x20, 0x30: 0x30 },
+  0x0a: 0x0a,
+  0x12: 0x2a,
+  0x18: 0x10,
+  0x20: 0x18,
+  0x28: 0x20,
+  0x30: 0x30,
 })
 
 /** Replaces the tags of a KeyValue, which stands alone between `start` and `end`. */

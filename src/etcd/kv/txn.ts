@@ -106,7 +106,9 @@ function conditionOf(compare: Compare): Condition {
   // Every number of a key is above a negative one, and below one that no store reaches.
   const holds = comparison === 'notEqual' || comparison === (operand < 0n ? 'greater' : 'less')
   return {
-    ...{ ...range, subject: 'version', comparison: holds ? 'notEqual' : 'equal' },
+    ...range,
+    subject: 'version',
+    comparison: holds ? 'notEqual' : 'equal',
     with: Number(UNREACHED),
   }
 }
@@ -139,13 +141,16 @@ export function responsesOf(
         case 'put':
           return {
             response_put: {
-              ...{ header, prev_kv: result.previous && keyValueOf(result.previous) },
+              header,
+              prev_kv: result.previous && keyValueOf(result.previous),
             },
           }
         case 'delete':
           return {
             response_delete_range: {
-              ...{ header, deleted: result.deleted, prev_kvs: result.previous.map(keyValueOf) },
+              header,
+              deleted: result.deleted,
+              prev_kvs: result.previous.map(keyValueOf),
             },
           }
         case 'range': {

@@ -183,7 +183,11 @@ export class Timing {
     if (!isLogged) return
     const disks = this.#disks.map(({ node, from, to }) => [node, rounded(to - from)] as const)
     const fields = {
-      ...{ method: this.#method, user: this.#user, error, index, forwardedTo: leader },
+      method: this.#method,
+      user: this.#user,
+      error,
+      index,
+      forwardedTo: leader,
       stagesMs: Object.fromEntries(stages.map(({ name, from, to }) => [name, rounded(to - from)])),
       disksMs: disks.length > 0 ? Object.fromEntries(disks) : undefined,
       traceId: span?.context()?.traceparent.split('-')[1],

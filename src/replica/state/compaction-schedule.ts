@@ -22,8 +22,10 @@ function spaceOnly(
   { maxHistoryBytes, maxIndexBytes }: Required<RetentionPolicy>,
 ): RetentionPolicy {
   return {
-    ...{ historyRevisions: Infinity, historyMs: Infinity },
-    ...{ maxHistoryBytes: times * maxHistoryBytes, maxIndexBytes: times * maxIndexBytes },
+    historyRevisions: Infinity,
+    historyMs: Infinity,
+    maxHistoryBytes: times * maxHistoryBytes,
+    maxIndexBytes: times * maxIndexBytes,
   }
 }
 

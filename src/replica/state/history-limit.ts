@@ -46,7 +46,8 @@ export class HistoryLimit {
     }
     const ofDisk = Math.floor(Math.min(...this.#parts.disks()) * PART_OF_DISK)
     return {
-      ...{ historyRevisions, historyMs },
+      historyRevisions,
+      historyMs,
       maxHistoryBytes: Math.min(MOST_BYTES, ofDisk),
       maxIndexBytes: MOST_INDEX_BYTES,
     }

@@ -94,7 +94,10 @@ export class SnapshotReceiving implements SnapshotReceiver {
       }
       parts.logger.info({ peer: from, index: position.index }, `receiving a snapshot from ${from}`)
       const receiving: Receiving = {
-        ...{ from, offer, directory, builder },
+        from,
+        offer,
+        directory,
+        builder,
         sink: undefined,
         work: Promise.resolve(),
         patience: undefined,

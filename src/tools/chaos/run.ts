@@ -131,8 +131,13 @@ export class ChaosRun {
       const prefix = `chaos/${randomBytes(6).toString('hex')}`
       if (fast) await assertFast(own, `${prefix}/fast`)
       const workload = new Workload({
-        ...{ clients, prefix, fast, dice: new Dice(seed), pauseMs: PAUSE_MS },
-        ...{ clock: this.#clock, meter: this.#meter },
+        clients,
+        prefix,
+        fast,
+        dice: new Dice(seed),
+        pauseMs: PAUSE_MS,
+        clock: this.#clock,
+        meter: this.#meter,
       })
       try {
         await this.#steps(workload, own, `${prefix}/probe`)
@@ -241,7 +246,12 @@ export class ChaosRun {
     }
     const result: ChaosResult = {
       verdict: problems.length === 0 ? 'ok' : 'violation',
-      ...{ problems, name, seed, nodes: target.nodes, durationMs, ...times },
+      problems,
+      name,
+      seed,
+      nodes: target.nodes,
+      durationMs,
+      ...times,
       operations: { ok, failed, unknown, errors: Object.fromEntries(errors) },
       unique: {
         acknowledged: unique.acknowledged.length,

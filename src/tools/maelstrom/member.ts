@@ -60,8 +60,12 @@ export async function newMember(options: MemberOptions): Promise<Member> {
   const replica = new Replica(
     config,
     {
-      ...{ directory, machine, recovered, restore },
-      ...{ members: new Members(id, initial, config.peers), initial },
+      directory,
+      machine,
+      recovered,
+      restore,
+      members: new Members(id, initial, config.peers),
+      initial,
       progress: startProgress(clock, logger),
     },
     {

@@ -138,7 +138,13 @@ export class MaelstromNode {
     const { heartbeatMs, electionMs, reads } = settings
     const send = (dest: string, body: Body): void => this.#parts.send({ src: id, dest, body })
     const member = await newMember({
-      ...{ id, members, heartbeatMs, electionMs, clock, logger, send },
+      id,
+      members,
+      heartbeatMs,
+      electionMs,
+      clock,
+      logger,
+      send,
       changed: () => this.#joined?.router.statusChanged(),
     })
     const { replica } = member
