@@ -29,11 +29,14 @@ class Guarded {
         return { freeBytes: this.free, totalBytes: 10_000 }
       },
     }
-    const peers = () => ['n2', 'n3'].map((id) => ({ id, connected: this.connected.includes(id) }))
     this.guard = new SpaceGuard(
-      { disk, clock: this.clock, logger: pino({}, stream), id: 'n1', peers },
+      { disk, clock: this.clock, logger: pino({}, stream), id: 'n1' },
       { minFreeBytes },
     )
+  }
+
+  refusal(): ReturnType<SpaceGuard['refusal']> {
+    return this.guard.refusal(['n2', 'n3'].map((id) => ({ id, connected: this.connected.includes(id) })))
   }
 
   /** What is free from now on, and is found when the guard looks next. */
@@ -48,20 +51,20 @@ describe('the guard of disk space', () => {
     const guarded = new Guarded()
     const { guard } = guarded
     await guard.start()
-    assert.equal(guard.refusal(), undefined)
+    assert.equal(guarded.refusal(), undefined)
     await guarded.found(LIMIT)
-    assert.equal(guard.refusal(), undefined, 'the limit itself is enough')
+    assert.equal(guarded.refusal(), undefined, 'the limit itself is enough')
     await guarded.found(LIMIT - 1)
-    const refusal = guard.refusal()
+    const refusal = guarded.refusal()
     assert.deepEqual(
       [refusal?.code, refusal?.notExecuted, refusal?.lasting],
       ['RESOURCE_EXHAUSTED', true, true],
     )
     assert.match(refusal!.message, /n1 has 0\.0 MiB left.*--min-free-bytes/)
     await guarded.found(LIMIT + 200)
-    assert.ok(guard.refusal(), 'a disk at its limit does not flicker')
+    assert.ok(guarded.refusal(), 'a disk at its limit does not flicker')
     await guarded.found(LIMIT * 1.25)
-    assert.equal(guard.refusal(), undefined)
+    assert.equal(guarded.refusal(), undefined)
     assert.equal(guard.lowSpaceBytes, undefined)
     assert.deepEqual(
       guarded.lines.map(({ level, freeBytes }) => [level, freeBytes]),
@@ -77,7 +80,7 @@ describe('the guard of disk space', () => {
     const guarded = new Guarded()
     guarded.free = 0
     await guarded.guard.start()
-    assert.ok(guarded.guard.refusal())
+    assert.ok(guarded.refusal())
     assert.equal(guarded.guard.lowSpaceBytes, 1, 'nothing left is still a report')
   })
 
@@ -85,12 +88,12 @@ describe('the guard of disk space', () => {
     const off = new Guarded(0)
     off.free = 0
     await off.guard.start()
-    assert.equal(off.guard.refusal(), undefined)
+    assert.equal(off.refusal(), undefined)
     const mute = new Guarded()
     await mute.guard.start()
     await mute.found(new Error('statfs fails'))
     await mute.found(new Error('statfs fails'))
-    assert.equal(mute.guard.refusal(), undefined)
+    assert.equal(mute.refusal(), undefined)
     assert.equal(mute.lines.length, 1, 'said once')
   })
 
@@ -99,7 +102,7 @@ describe('the guard of disk space', () => {
     await guarded.guard.start()
     guarded.guard.stop()
     await guarded.found(0)
-    assert.equal(guarded.guard.refusal(), undefined)
+    assert.equal(guarded.refusal(), undefined)
     assert.equal(guarded.clock.timerCount, 0)
   })
 
@@ -108,15 +111,15 @@ describe('the guard of disk space', () => {
     const { guard } = guarded
     await guard.start()
     guard.peerReported('n2', 500)
-    assert.equal(guard.refusal(), undefined, 'n1 and n3 are enough')
+    assert.equal(guarded.refusal(), undefined, 'n1 and n3 are enough')
     guarded.connected = ['n2']
-    assert.match(guard.refusal()!.message, /n2 has/, 'without n3 every write would need n2')
+    assert.match(guarded.refusal()!.message, /n2 has/, 'without n3 every write would need n2')
     guarded.connected = ['n2', 'n3']
     guard.peerReported('n3', 1)
-    assert.match(guard.refusal()!.message, /n2 has.*n3 has/)
+    assert.match(guarded.refusal()!.message, /n2 has.*n3 has/)
     guard.peerReported('n3', undefined)
     guard.peerReported('n2', undefined)
-    assert.equal(guard.refusal(), undefined)
+    assert.equal(guarded.refusal(), undefined)
   })
 })
 

@@ -19,8 +19,6 @@ export interface SpaceGuardParts {
   readonly clock: Clock
   readonly logger: Logger
   readonly id: NodeId
-  /** The other members, and whether they are connected. */
-  readonly peers: () => readonly { readonly id: NodeId; readonly connected: boolean }[]
 }
 
 export interface SpaceGuardSettings {
@@ -75,12 +73,15 @@ export class SpaceGuard {
     this.#raiseAlert()
   }
 
-  /** The refusal of writes that need space, for the leader; undefined if they are allowed. */
-  refusal(): ErrorDetail | undefined {
+  /**
+   * The refusal of writes that need space, for the leader; undefined if they are allowed.
+   *
+   * @param peers the other members
+   */
+  refusal(peers: readonly { readonly id: NodeId; readonly connected: boolean }[]): ErrorDetail | undefined {
     const own = this.lowSpaceBytes
     if (own !== undefined) return lowSpace([[this.#parts.id, own]], this.#minFreeBytes)
     if (this.#lowPeers.size === 0) return undefined
-    const peers = this.#parts.peers()
     const able = 1 + peers.filter(({ id, connected }) => connected && !this.#lowPeers.has(id)).length
     if (able > (1 + peers.length) / 2) return undefined
     return lowSpace([...this.#lowPeers], this.#minFreeBytes)

@@ -267,6 +267,7 @@ export class Driven {
         },
         installState: async () => {},
         compaction: { due: () => this.compactTo, hold() {} },
+        peers: { view: () => [] },
         levels: { common: 0, allows: () => true },
         spaceGuard: this.guard,
         members: { changed() {} },
