@@ -146,8 +146,8 @@ export const SESSIONS: readonly Mutant[] = [
       },
       {
         file: 'src/kv/state-machine.ts',
-        find: `bytes: bytes + meta.length }`,
-        replace: `bytes }`,
+        find: `bytes: bytes + meta.length,`,
+        replace: `bytes,`,
       },
       {
         file: 'src/kv/state-machine.ts',
