@@ -40,7 +40,9 @@ type Stage = 'open' | 'localEnded' | 'remoteEnded' | 'closed'
 /** A header block, or data, that waits to be sent. */
 interface Piece {
   readonly type: number
-  readonly bytes: Uint8Array
+  bytes: Uint8Array
+  /** The memory at whose start the bytes lie, once more data has joined them. */
+  room?: Buffer
   /** Ends this side's half of the stream. */
   readonly last: boolean
 }
@@ -149,8 +151,8 @@ export class Http2Stream implements Sender {
       return
     }
     // The first part is copied, because its memory is used again.
-    if (one.length > 0) this.#wait({ type: FrameType.Data, bytes: Uint8Array.from(one), last: false })
-    if (other.length > 0) this.#wait({ type: FrameType.Data, bytes: other, last: false })
+    if (!this.#join(one)) this.#wait({ type: FrameType.Data, bytes: Uint8Array.from(one), last: false })
+    if (!this.#join(other)) this.#wait({ type: FrameType.Data, bytes: other, last: false })
   }
 
   /** Ends this side's half of the stream. */
@@ -279,6 +281,27 @@ export class Http2Stream implements Sender {
     if (piece.type === FrameType.Data) this.#unsent += piece.bytes.length
     this.backlog?.add(piece.bytes.length + PIECE_OVERHEAD)
     this.#sending.wait(this)
+  }
+
+  /**
+   * Adds data to the last piece that waits, if both fit into a frame. Otherwise a reader that is behind would get two frames for each
+   * small message, and fall further behind. Returns false if the data needs a piece of its own.
+   */
+  #join(bytes: Uint8Array): boolean {
+    if (bytes.length === 0) return true
+    const piece = this.#queue.at(-1)
+    if (piece?.type !== FrameType.Data || piece.last) return false
+    const length = piece.bytes.length + bytes.length
+    if (length > MAX_FRAME_BYTES) return false
+    if (piece.room === undefined || piece.room.length < length) {
+      piece.room = Buffer.allocUnsafe(Math.min(2 * length, MAX_FRAME_BYTES))
+      piece.room.set(piece.bytes)
+    }
+    piece.room.set(bytes, piece.bytes.length)
+    piece.bytes = piece.room.subarray(0, length)
+    this.#unsent += bytes.length
+    this.backlog?.add(bytes.length)
+    return true
   }
 
   #shift({ type, bytes }: Piece): void {

@@ -40,5 +40,6 @@ describe('many small messages in one turn', () => {
     await turn()
     accepted.socket.unstick()
     await assertAllSent(accepted)
+    assert.ok(accepted.socket.frames.length < 500, 'those that have waited share frames')
   })
 })
