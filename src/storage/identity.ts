@@ -217,7 +217,7 @@ function otherFormat(path: string, found: number): string {
     found === DIRECTORY_WITH_PACKS
       ? 'Start its node once with this version, which migrates it'
       : `Use the version of Balsa that wrote it${found > FORMAT_VERSION ? ', or a newer one' : ''}`
-  return `${path} has format version ${found}; this version of Balsa reads version ${FORMAT_VERSION}. ${way} (see docs/formats.md).`
+  return `${path} has format version ${found}; this version of Balsa reads version ${FORMAT_VERSION}. ${way}.`
 }
 
 function assertExpected(path: string, found: Identity, expected: IdentityExpected): void {

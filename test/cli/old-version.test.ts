@@ -8,7 +8,7 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 import { balsa } from './support/balsa.ts'
 
 const WAY =
-  /has format version 2; .* reads version 3\. Start its node once with this version, which migrates it \(see docs\/formats\.md\)/
+  /has format version 2; .* reads version 3\. Start its node once with this version, which migrates it\./
 
 describe('the data of the version that kept present and history apart', () => {
   it('is read by `recover` and `backup --data` once its node was started, and left as it is before', async () => {

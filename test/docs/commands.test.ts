@@ -81,6 +81,15 @@ describe('the commands in the documentation', () => {
     }
   })
 
+  it('need no page of it to explain their messages', () => {
+    const named = execFileSync('git', ['grep', '-nE', 'docs/[a-z-]+\\.md', '--', 'src/*.ts', 'src/*.tsx'], {
+      cwd: ROOT,
+      encoding: 'utf8',
+    })
+    const outsideComments = named.split('\n').filter((line) => !/^$|^[^:]+:\d+: *(\/\/|\/?\*)/.test(line))
+    assert.deepEqual(outsideComments, [])
+  })
+
   it('are found wherever they stand', () => {
     assert.deepEqual(codeOf('Say `balsa a`:\n\n```sh\nbalsa b\n```\n'), ['balsa b\n', 'balsa a'])
     assert.deepEqual(after('balsa', ['balsa a', 'x | balsa b\n$ balsa c', 'npx balsa d', 'my-balsa e']), [

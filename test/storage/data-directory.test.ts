@@ -212,13 +212,10 @@ describe('data directory', () => {
     await disk.replaceFile('identity', encodeChecked({ formatVersion: 4, somethingNew: true }))
     await refused(
       {},
-      /has format version 4; this version of Balsa reads version 3.* wrote it, or a newer one \(see docs\/formats\.md\)\.$/,
+      /has format version 4; this version of Balsa reads version 3.* wrote it, or a newer one\.$/,
     )
     await disk.replaceFile('identity', encodeChecked({ formatVersion: 2, somethingOld: true }))
-    await refused(
-      {},
-      /has format version 2; this version of Balsa reads version 3.* which migrates it \(see docs\/formats\.md\)\.$/,
-    )
+    await refused({}, /has format version 2; this version of Balsa reads version 3.* which migrates it\.$/)
   })
 
   it('refuses lost and broken files beside the log', async () => {
