@@ -182,19 +182,19 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     name: 'balsa_build_info',
     type: 'gauge',
     labels: ['version'],
-    help: 'Always 1. The label is the version of Balsa',
+    help: 'Always 1, labeled with the version of Balsa',
     read: ({ version }) => [[1, version]],
   },
   {
     name: 'balsa_ready',
     type: 'gauge',
-    help: '1 if this node can serve linearizable requests, as /readyz says; otherwise 0',
+    help: '1 if /readyz passes',
     read: ({ isReady }) => Number(isReady),
   },
   {
     name: 'balsa_alarm',
     type: 'gauge',
-    help: '1 if this node knows of damaged or differing data; otherwise 0. `balsa status` says why',
+    help: '1 if data is damaged or has diverged',
     read: ({ alarm }) => Number(alarm !== undefined),
   },
   // ---- Raft ----
@@ -202,7 +202,7 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     name: 'balsa_raft_role',
     type: 'gauge',
     labels: ['role'],
-    help: '1 for the role that this node has; 0 for the others',
+    help: '1 for the current role',
     read({ view }) {
       const role = view.role === 'preCandidate' ? 'candidate' : view.role
       return ROLES.map((each) => [Number(each === role), each])
@@ -211,32 +211,32 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
   {
     name: 'balsa_raft_term',
     type: 'gauge',
-    help: 'The current term',
+    help: 'Current term',
     read: ({ view }) => view.term,
   },
   {
     name: 'balsa_raft_leader_changes_total',
     type: 'counter',
-    help: 'How often this node has seen a new leader since it started',
+    help: 'Leader changes seen by this node',
     read: ({ view }) => view.leaderChanges,
   },
   {
     name: 'balsa_raft_commit_index',
     type: 'gauge',
-    help: 'The last entry of the log that this node knows to be committed',
+    help: 'Last log index known to be committed',
     read: ({ view }) => view.commitIndex,
   },
   {
     name: 'balsa_raft_applied_index',
     type: 'gauge',
-    help: 'The last entry of the log that this node has applied',
+    help: 'Last log index applied',
     read: ({ view }) => view.lastApplied,
   },
   {
     name: 'balsa_raft_follower_lag_entries',
     type: 'gauge',
     labels: ['follower'],
-    help: 'How many entries of the log a follower has not confirmed yet. Only the leader has it',
+    help: 'Entries a follower has not acknowledged (leader only)',
     read: ({ view }) =>
       view.followers.flatMap(({ id, matchIndex }) => {
         const isConnected = view.peers.some((peer) => peer.id === id && peer.connected)
@@ -248,7 +248,7 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     name: 'balsa_raft_peer_connected',
     type: 'gauge',
     labels: ['peer'],
-    help: '1 if this node is connected to the other node; otherwise 0',
+    help: '1 if connected to the peer',
     read: ({ view }) => view.peers.map(({ id, connected }) => [Number(connected), id]),
   },
   // ---- requests ----
@@ -256,21 +256,21 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     name: 'balsa_requests_total',
     type: 'counter',
     labels: ['method'],
-    help: 'Valid requests that have reached this node. One that it passes on to the leader counts at both',
+    help: 'Valid requests received',
     read: ({ replica: { store } }) => METHODS.map((method) => [store.meter.countOf(method), method]),
   },
   {
     name: 'balsa_request_duration_seconds',
     type: 'histogram',
     labels: ['method'],
-    help: `The time that requests took at the node that executed them. Only one in ${TIMED_EVERY} is timed, and failures are left out`,
+    help: `Server-side time of successful requests, sampled 1 in ${TIMED_EVERY}`,
     read: ({ replica: { store } }) => METHODS.map((method) => [store.meter.durationsOf(method), method]),
   },
   {
     name: 'balsa_requests_failed_total',
     type: 'counter',
     labels: ['code', 'outcome'],
-    help: 'Requests that this node has refused or failed, by error code. The outcome is `not_executed` or `unknown`',
+    help: 'Failed requests; the outcome is `not_executed` or `unknown`',
     read: ({ replica: { store } }) =>
       [...store.meter.failures].flatMap(([code, { notExecuted, unknown }]) => [
         [notExecuted, code, 'not_executed'],
@@ -281,104 +281,104 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
   {
     name: 'balsa_log_write_duration_seconds',
     type: 'histogram',
-    help: 'The time until a write of the log was synced to disk. All requests that wait share one write',
+    help: 'Time to write and sync a log batch',
     read: ({ replica }) => [[replica.logWrites.durations]],
   },
   {
     name: 'balsa_log_write_running_seconds',
     type: 'gauge',
-    help: 'The time since the current write of the log began; 0 if there is none',
+    help: 'Age of the log write in progress, or 0',
     read: ({ replica }) => replica.logWrites.runningMs * SECONDS_IN_MS,
   },
   {
     name: 'balsa_log_bytes',
     type: 'gauge',
-    help: 'The size of the log on disk',
+    help: 'Log size on disk',
     read: ({ disk }) => disk?.logBytes,
   },
   {
     name: 'balsa_state_bytes',
     type: 'gauge',
-    help: 'The size of the state on disk: all keys, their history and the sessions',
+    help: 'State size on disk: keys, history and sessions',
     read: ({ disk }) => disk?.stateBytes,
   },
   {
     name: 'balsa_state_live_bytes',
     type: 'gauge',
-    help: 'The part of the state on disk that is the present of all keys',
+    help: 'State used by current values',
     read: ({ disk }) => disk?.stateSpace.liveBytes,
   },
   {
     name: 'balsa_state_history_bytes',
     type: 'gauge',
-    help: 'The part of the state on disk that is history which can be read',
+    help: 'State used by history',
     read: ({ disk }) => disk?.stateSpace.historyBytes,
   },
   {
     name: 'balsa_history_used_ratio',
     type: 'gauge',
-    help: 'The part of the space for history that is in use. Above 1, the oldest revisions are deleted',
+    help: 'Fraction of the history limit in use',
     read: ({ replica }) => replica.historyUse.usedPart,
   },
   {
     name: 'balsa_history_next_revision',
     type: 'gauge',
-    help: 'The revisions before this one are deleted next',
+    help: 'Revisions below this are compacted next',
     read: ({ replica }) => replica.historyUse.nextRevision,
   },
   {
     name: 'balsa_state_reclaimable_bytes',
     type: 'gauge',
-    help: 'The part of the state on disk that nobody needs any more. It is freed little by little',
+    help: 'State waiting to be reclaimed',
     read: ({ disk }) => disk?.stateSpace.reclaimableBytes,
   },
   {
     name: 'balsa_disk_free_bytes',
     type: 'gauge',
-    help: 'The free space of the disk with the data directory',
+    help: 'Free space on the data disk',
     read: ({ disk }) => disk?.freeBytes,
   },
   {
     name: 'balsa_disk_low',
     type: 'gauge',
-    help: '1 if the free space is below `--min-free-bytes`; otherwise 0',
+    help: '1 if free space is below `--min-free-bytes`',
     read: ({ disk }) => disk && Number(disk.lowOnSpace),
   },
   {
     name: 'balsa_checkpoint_age_seconds',
     type: 'gauge',
-    help: 'The time since the state was last written to disk',
+    help: 'Time since the last checkpoint',
     read: ({ disk }) => disk && disk.checkpointAgeMs * SECONDS_IN_MS,
   },
   {
     name: 'balsa_revision',
     type: 'gauge',
-    help: 'The revision of the store: it grows with every change',
+    help: 'Current store revision',
     read: ({ view }) => view.revision,
   },
   {
     name: 'balsa_sessions',
     type: 'gauge',
-    help: 'The open sessions of clients',
+    help: 'Open client sessions',
     read: ({ view }) => view.sessions,
   },
   {
     name: 'balsa_leases',
     type: 'gauge',
-    help: 'The leases that have not ended',
+    help: 'Active leases',
     read: ({ view }) => view.leases,
   },
   {
     name: 'balsa_watches',
     type: 'gauge',
-    help: 'The watches that are open at this node',
+    help: 'Open watches on this node',
     read: ({ replica }) => replica.watches.size,
   },
   {
     name: 'balsa_fast_writes_total',
     type: 'counter',
     labels: ['result'],
-    help: 'Fast writes that the node has `held`, or `refused` as a follower; then they took the normal way',
+    help: 'Fast writes `held`, or `refused` and left to the normal path',
     read: ({ view: { fastWrites } }) => [
       [fastWrites.held, 'held'],
       [fastWrites.refused, 'refused'],
@@ -387,20 +387,20 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
   {
     name: 'balsa_fast_writes_pending',
     type: 'gauge',
-    help: 'Fast writes that the node holds and has not applied',
+    help: 'Fast writes held but not applied',
     read: ({ view }) => view.fastWrites.pending,
   },
   {
     name: 'balsa_cache_bytes',
     type: 'gauge',
-    help: 'The memory that the cache of values takes',
+    help: 'Memory used by the value cache',
     read: ({ view }) => view.cache.bytes,
   },
   {
     name: 'balsa_cache_reads_total',
     type: 'counter',
     labels: ['result'],
-    help: 'Reads of values that were in the cache (`hit`) or not (`miss`)',
+    help: 'Value cache reads: `hit` or `miss`',
     read: ({ view: { cache } }) => [
       [cache.hits, 'hit'],
       [cache.misses, 'miss'],
@@ -411,7 +411,7 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     name: 'balsa_connections',
     type: 'gauge',
     labels: ['port'],
-    help: 'The open connections to the port for `clients` or for `nodes`',
+    help: 'Open connections from `clients` or `nodes`',
     read: ({ connections: { clients, nodes } }) => [
       [clients.count, 'clients'],
       [nodes.count, 'nodes'],
@@ -421,7 +421,7 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     name: 'balsa_connections_refused_total',
     type: 'counter',
     labels: ['port'],
-    help: 'Refusals because a port had too many connections, or the process too many open files',
+    help: 'Connections refused at the connection or open file limit',
     read: ({ connections: { clients, nodes } }) => [
       [clients.refused, 'clients'],
       [nodes.refused, 'nodes'],
@@ -431,7 +431,7 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     name: 'balsa_certificate_expiry_timestamp_seconds',
     type: 'gauge',
     labels: ['port'],
-    help: 'When the certificate of a port expires, in seconds since 1970. Only with TLS',
+    help: 'Certificate expiry, in Unix time',
     read: ({ certificates }) =>
       certificates.map(({ port, expiresAtMs }) => [expiresAtMs * SECONDS_IN_MS, port]),
   },
@@ -439,75 +439,75 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
   {
     name: 'balsa_archive_enabled',
     type: 'gauge',
-    help: '1 if an archive is on',
+    help: '1 if the archive is on',
     read: ({ archive }) => Number(archive !== null),
   },
   {
     name: 'balsa_archive_failing',
     type: 'gauge',
-    help: '1 if the archive cannot be written, or is further behind than allowed. Only on the leader',
+    help: '1 if the archive is failing or late (leader only)',
     read: ofArchive(({ error, behindMs, lagMs }) => Number(error !== '' || behindMs > lagMs)),
   },
   {
     name: 'balsa_archive_lag_seconds',
     type: 'gauge',
-    help: 'The age of the oldest change that is not in the archive. Only on the leader',
+    help: 'Age of the oldest unarchived change (leader only)',
     read: ofArchive(({ behindMs }) => behindMs * SECONDS_IN_MS),
   },
   {
     name: 'balsa_archive_revision',
     type: 'gauge',
-    help: 'The newest revision in the archive. Only on the leader',
+    help: 'Latest archived revision (leader only)',
     read: ofArchive(({ revision }) => revision),
   },
   // ---- a standby ----
   {
     name: 'balsa_follow_failing',
     type: 'gauge',
-    help: '1 if a standby cannot follow its source. Only on its leader',
+    help: '1 if a standby cannot follow its source (leader only)',
     read: ({ follow }) => (follow ? Number(follow.error !== '') : undefined),
   },
   {
     name: 'balsa_follow_lag_seconds',
     type: 'gauge',
-    help: 'The most by which a standby is behind its source. Only on its leader',
+    help: 'Upper bound on the lag of a standby (leader only)',
     read: ({ follow }) => (follow ? follow.lagMs * SECONDS_IN_MS : undefined),
   },
   // ---- the process, with the usual names of Node.js programs ----
   {
     name: 'nodejs_eventloop_lag_p50_seconds',
     type: 'gauge',
-    help: 'The median delay of the event loop since the last scrape',
+    help: 'Median event loop delay since the last scrape',
     read: ({ eventLoopDelay }) => eventLoopDelay.median,
   },
   {
     name: 'nodejs_eventloop_lag_p99_seconds',
     type: 'gauge',
-    help: 'The delay of the event loop since the last scrape: 99 % are shorter',
+    help: '99th percentile event loop delay since the last scrape',
     read: ({ eventLoopDelay }) => eventLoopDelay.p99,
   },
   {
     name: 'nodejs_eventloop_lag_max_seconds',
     type: 'gauge',
-    help: 'The longest delay of the event loop since the last scrape',
+    help: 'Maximum event loop delay since the last scrape',
     read: ({ eventLoopDelay }) => eventLoopDelay.longest,
   },
   {
     name: 'nodejs_heap_size_used_bytes',
     type: 'gauge',
-    help: 'The memory that JavaScript objects take',
+    help: 'V8 heap in use',
     read: ({ memory }) => memory.heapUsed,
   },
   {
     name: 'process_resident_memory_bytes',
     type: 'gauge',
-    help: 'The memory that the process takes',
+    help: 'Resident memory',
     read: ({ memory }) => memory.rss,
   },
   {
     name: 'process_cpu_seconds_total',
     type: 'counter',
-    help: 'The processor time that the process has used',
+    help: 'CPU time used',
     read() {
       const { user, system } = process.cpuUsage()
       return (user + system) / 1e6
@@ -516,7 +516,7 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
   {
     name: 'process_start_time_seconds',
     type: 'gauge',
-    help: 'When the process started, in seconds since 1970',
+    help: 'Process start, in Unix time',
     read: () => performance.timeOrigin * SECONDS_IN_MS,
   },
 ] satisfies (NumberMetric | HistogramMetric)[])
