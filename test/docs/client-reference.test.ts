@@ -87,7 +87,7 @@ describe('the reference in docs/client.md, compared with the types,', () => {
 
   it('explains every option of a call', () => {
     assert.deepEqual(
-      namesUnder('Options of calls'),
+      namesUnder('Call options'),
       new Set(membersOf(exported('BalsaClient')).flatMap(optionsOf)),
     )
   })
@@ -100,9 +100,7 @@ describe('the reference in docs/client.md, compared with the types,', () => {
   })
 
   it('has every field of conditions and operations', () => {
-    const code = ['Many keys: ranges', 'Several things at once: transactions'].flatMap(
-      (heading) => sectionOf(heading).match(/`[^`\n]+`/g) ?? [],
-    )
+    const code = ['Ranges', 'Transactions'].flatMap((heading) => sectionOf(heading).match(/`[^`\n]+`/g) ?? [])
     const words = new Set(code.join().match(/\w+/g))
     const fields = ['If', 'Operation'].map(exported).flatMap(membersOf)
     assert.deepEqual(

@@ -49,7 +49,7 @@ describe('docs/errors.md', () => {
       assert.equal(retryable, error.retryable ? 'yes' : 'no')
       // A session that expired is reported only where the outcome is unknown: see the client's tests.
       const unknown = error.outcomeUnknown || error.code === 'SESSION_EXPIRED'
-      assert.equal(outcome, unknown ? 'unknown' : 'did not happen')
+      assert.equal(outcome, unknown ? 'unknown' : 'not applied')
       assert.equal(grpcStatus, errors.GRPC_STATUS[error.code])
       assert.ok(errors.GRPC_STATUS[error.code] in status)
     })
@@ -68,7 +68,7 @@ describe('docs/errors.md', () => {
     const stops = classes.map((Class) => new Class('')).filter((error) => error instanceof errors.StopError)
     stops.sort((one, other) => one.exitCode - other.exitCode)
     assert.deepEqual(
-      rowsUnder('Exit codes of a node').map(([exitCode, name]) => [exitCode, name]),
+      rowsUnder('Node exit codes').map(([exitCode, name]) => [exitCode, name]),
       [['0', ''], ...stops.map((stop) => [String(stop.exitCode), stop.constructor.name])],
     )
   })
@@ -79,13 +79,13 @@ describe('docs/errors.md', () => {
     const [, listed = ''] = /Exit codes: ([^]*?)\. /.exec(world.stdout.text) ?? []
     assert.deepEqual(
       Array.from(listed.matchAll(/(?:^|, )(\d+) /g), ([, exitCode]) => exitCode),
-      rowsUnder('Exit codes of a node').map(([exitCode]) => exitCode),
+      rowsUnder('Node exit codes').map(([exitCode]) => exitCode),
     )
   })
 
   it('has the exit codes of the commands', () => {
     assert.deepEqual(
-      rowsUnder('Exit codes of the commands').map(([exitCode]) => Number(exitCode)),
+      rowsUnder('Command exit codes').map(([exitCode]) => Number(exitCode)),
       Object.values(ExitCode),
     )
   })

@@ -11,7 +11,7 @@ import { until } from '../support/until.ts'
 
 /** The functions of the recipes, as this test calls them. */
 interface Recipes {
-  readonly 'Configuration that reloads': {
+  readonly 'Live configuration': {
     readonly followConfig: (
       client: BalsaClient,
       apply: (settings: Map<string, string>) => void,
@@ -26,7 +26,7 @@ interface Recipes {
     ) => Promise<void>
     readonly serversOf: (client: BalsaClient, service: string) => Promise<Mirror>
   }
-  readonly 'A job queue': {
+  readonly 'Job queue': {
     readonly work: (
       client: BalsaClient,
       doJob: (job: string) => Promise<void>,
@@ -37,16 +37,16 @@ interface Recipes {
     readonly leadOnce: (client: BalsaClient, address: string, lead: () => Promise<void>) => Promise<void>
     readonly leaderAddress: (client: BalsaClient) => Promise<string | undefined>
   }
-  readonly 'A rate limit': {
+  readonly 'Rate limit': {
     readonly isAllowed: (client: BalsaClient, user: string, limit: number) => Promise<boolean>
   }
-  readonly 'A counter that ends': {
+  readonly 'Expiring counter': {
     readonly countFailure: (client: BalsaClient, user: string) => Promise<void>
   }
-  readonly 'Only the first one': {
+  readonly Deduplication: {
     readonly isFirst: (client: BalsaClient, id: string) => Promise<boolean>
   }
-  readonly 'Write only what has changed': {
+  readonly 'Skip unchanged writes': {
     readonly putIfChanged: (client: BalsaClient, key: string, value: string) => Promise<boolean>
   }
   readonly 'Fencing tokens': {
@@ -79,7 +79,7 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
   }
 
   it('reloads the configuration', async () => {
-    const { followConfig } = await recipe('Configuration that reloads')
+    const { followConfig } = await recipe('Live configuration')
     await client.put('config/colour', 'blue')
     const seen: object[] = []
     const config = await followConfig(client, (settings) => seen.push(Object.fromEntries(settings)))
@@ -113,7 +113,7 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
   })
 
   it('does each job once, with two workers', async () => {
-    const { work } = await recipe('A job queue')
+    const { work } = await recipe('Job queue')
     const done: string[] = []
     const busy = new Set<string>()
     const stop = new AbortController()
@@ -137,7 +137,7 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
   })
 
   it('gives the job of a dead worker to another one', async () => {
-    const { work } = await recipe('A job queue')
+    const { work } = await recipe('Job queue')
     await client.put('jobs/todo/hard', 'hard')
     const stop = new AbortController()
     const dying = work(client, () => Promise.reject(new Error('dead')), stop.signal)
@@ -158,7 +158,7 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
   })
 
   it('limits a rate', async () => {
-    const { isAllowed } = await recipe('A rate limit')
+    const { isAllowed } = await recipe('Rate limit')
     const answers: boolean[] = []
     for (let i = 0; i < 4; i++) answers.push(await isAllowed(client, 'ada', 2))
     assert.deepEqual(answers, [true, true, false, false])
@@ -168,7 +168,7 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
   })
 
   it('counts with a key that expires', async () => {
-    const { countFailure } = await recipe('A counter that ends')
+    const { countFailure } = await recipe('Expiring counter')
     await Promise.all([1, 2, 3].map(() => countFailure(client, 'ada')))
     const counter = await client.get('failures/ada')
     assert.equal(counter?.json(), 3)
@@ -176,13 +176,13 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
   })
 
   it('lets only one be the first', async () => {
-    const { isFirst } = await recipe('Only the first one')
+    const { isFirst } = await recipe('Deduplication')
     const answers = await Promise.all([1, 2, 3].map(() => isFirst(client, 'mail')))
     assert.deepEqual(answers.sort(), [false, false, true])
   })
 
   it('writes only what has changed', async () => {
-    const { putIfChanged } = await recipe('Write only what has changed')
+    const { putIfChanged } = await recipe('Skip unchanged writes')
     const answers: boolean[] = []
     for (const value of ['a', 'a', 'b']) answers.push(await putIfChanged(client, 'state', value))
     assert.deepEqual(answers, [true, false, true])
@@ -203,7 +203,7 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
     await client.deleteRange({ prefix: 'locks/report/' })
     await report(client, store, () => Promise.resolve('new'))
     pause.dispatchEvent(new Event('over'))
-    await assert.rejects(late, /^Error: lock \d+ is over/)
+    await assert.rejects(late, /^Error: lock \d+ is stale/)
     assert.equal(store.text, 'new')
   })
 

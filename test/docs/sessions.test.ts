@@ -6,7 +6,7 @@ import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
 /** Pages with sessions: blocks of `$ balsa …` or `$ export …`, and what is printed. Those of a page share a new cluster. */
-const PAGES = ['cli.md', 'users.md']
+const PAGES = ['cli.md', 'history.md', 'users.md']
 
 interface Step {
   readonly command: string
