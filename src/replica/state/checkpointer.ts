@@ -41,7 +41,7 @@ const SPACE_FACTOR = 1.75
 const SPARE_BYTES = 8 * 1024 * 1024
 
 /**
- * Writes the changes of the state machine to the state store in the background, every second or every few MiB. A
+ * Writes the changes of the state machine to the state store in the background, every few seconds or every few MiB. A
  * checkpoint is the state after a whole entry, and is written completely or not at all. Between checkpoints, only the log has
  * the changes on disk. If an entry takes long to apply, its first rows are written early, to free their memory. They do not
  * count before the next checkpoint.
