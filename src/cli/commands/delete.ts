@@ -25,7 +25,10 @@ export function addDelete(program: Command, invocation: Invocation): void {
     .addArgument(new TextArgument('[key]'))
     .option('--prefix <p>', 'delete all keys with this prefix instead, at once')
     .option('--all', 'delete all keys of the store, at once')
-    .addHelpText('after', '\nWith --prefix or --all, the default of --time-out is 2m: deleting many keys takes a while.')
+    .addHelpText(
+      'after',
+      '\nWith --prefix or --all, the default of --time-out is 2m: deleting many keys takes a while.',
+    )
   addNotationOptions(command).action(async (word: string | undefined, given: DeleteOptions) => {
     const notation = notationOf(given)
     if ([word, given.prefix, given.all].filter((way) => way !== undefined).length !== 1)
