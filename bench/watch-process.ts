@@ -32,6 +32,7 @@ export type WatchReport =
 
 /** What is read of a message. */
 interface News {
+  /** That of the first event. Only watched keys are written, so each further event has the next one. */
   revision: number
   events: number
 }
@@ -54,9 +55,8 @@ const BALSA: WatchApi = {
     const reader = new Reader(message)
     const news = { revision: 0, events: 0 }
     for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
-      if (tag === 0x08) news.revision = reader.uint()
+      if (tag === 0x12 && news.events++ === 0) news.revision = revisionOf(reader.nested(), 0x0a, 0x20)
       else reader.skip(tag)
-      if (tag === 0x12) news.events++
     }
     return news
   },
@@ -78,26 +78,31 @@ const ETCD: WatchApi = {
     const reader = new Reader(message)
     const news = { revision: 0, events: 0 }
     for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
-      if (tag === 0x0a) news.revision = revisionOf(reader.nested())
+      if (tag === 0x5a && news.events++ === 0) news.revision = revisionOf(reader.nested(), 0x12, 0x18)
       else reader.skip(tag)
-      if (tag === 0x5a) news.events++
     }
     return news
   },
 }
 
-/** The revision in a ResponseHeader of etcd. */
-function revisionOf(header: Reader): number {
-  let revision = 0
-  for (let tag = header.tag(); tag !== 0; tag = header.tag()) {
-    if (tag === 0x18) revision = header.uint()
-    else header.skip(tag)
+/** The revision of an event, by the tags of its entry and of the revision in that. */
+function revisionOf(event: Reader, entryTag: number, revisionTag: number): number {
+  return fieldOf(fieldOf(event, entryTag).nested(), revisionTag).uint()
+}
+
+/** Moves on to the field with this tag. */
+function fieldOf(reader: Reader, wanted: number): Reader {
+  for (let tag = reader.tag(); tag !== wanted; tag = reader.tag()) {
+    if (tag === 0) throw new Error(`an event has no field with the tag ${wanted}`)
+    reader.skip(tag)
   }
-  return revision
+  return reader
 }
 
 let events = 0
 let last = new Map<number, number>()
+/** The number of watchers that have a revision, as long as others lack it. */
+const reached = new Map<number, number>()
 
 function watch({ system, address, prefix, watchers }: Extract<WatchOrder, { type: 'watch' }>): void {
   const api = system === 'etcd' ? ETCD : BALSA
@@ -106,9 +111,17 @@ function watch({ system, address, prefix, watchers }: Extract<WatchOrder, { type
     message(bytes: Uint8Array): void {
       const news = api.read(bytes)
       events += news.events
+      // A watcher that is behind gets several revisions in one message. Each of them has come only now.
+      for (let revision = news.revision; revision < news.revision + news.events; revision++) {
+        const count = (reached.get(revision) ?? 0) + 1
+        if (count < watchers) reached.set(revision, count)
+        else {
+          reached.delete(revision)
+          last.set(revision, Number(process.hrtime.bigint()) / 1e6)
+        }
+      }
       // The first answer to each watch has no events.
-      if (news.events > 0) last.set(news.revision, Number(process.hrtime.bigint()) / 1e6)
-      else if (++begun === watchers) tell({ type: 'ready' })
+      if (news.events === 0 && ++begun === watchers) tell({ type: 'ready' })
     },
     closed: (why: unknown) => process.exit(why === undefined ? 0 : 1),
   }

@@ -95,7 +95,6 @@ export async function measureWatchOf(
   await counting.take()
   const { latencies, acknowledged } = await putFor(seconds)
   const last = await counting.await(acknowledged.size * watchers)
-  // A message may have more than one revision.
   const lags = [...last].flatMap(([revision, at]) => {
     const since = acknowledged.get(revision)
     return since === undefined ? [] : [at - since]
