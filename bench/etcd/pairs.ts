@@ -24,6 +24,8 @@ export interface Run {
   readonly leaderCpuUs: number | undefined
   /** What the leader's process held at the end, in bytes. */
   readonly leaderRssBytes: number | undefined
+  /** The same without the program and mapped files. */
+  readonly leaderOwnBytes: number | undefined
 }
 
 export interface RunOptions {
@@ -142,6 +144,7 @@ async function observed(
     ...{ opsPerSecond, p50, p95, p99, errors },
     leaderCpuUs: cpu,
     leaderRssBytes: after?.rssBytes,
+    leaderOwnBytes: after && after.rssBytes - after.fileBytes,
   }
 }
 

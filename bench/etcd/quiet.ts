@@ -9,7 +9,7 @@ import { methodsOf, UnaryClient } from './unary.ts'
 /** The times of single calls on a cluster that does nothing else, and its needs meanwhile. */
 export interface QuietResult {
   readonly system: string
-  /** By the name of the call, in milliseconds. */
+  /** By the name of the call and the role of the member, in milliseconds. */
   readonly calls: Readonly<Record<string, { readonly median: number; readonly p95: number }>>
   /** The leader's own memory, right after the keys were written. */
   readonly leaderBytes: number
@@ -35,17 +35,23 @@ export async function leaderBytesOf(system: System): Promise<number> {
   return usage === undefined ? 0 : usage.rssBytes - usage.fileBytes
 }
 
-/** One call at a time with a pause before it, at each member in turn, by etcd's API. */
+/** One call at a time with a pause before it, by etcd's API: at each member in turn, then at one that has just become the leader. */
 export async function measureQuiet(system: System): Promise<Omit<QuietResult, 'leaderBytes'>> {
   const times = new Map<string, number[]>()
-  const note = (name: string, milliseconds: number): void => {
-    const known = times.get(name)
-    if (known === undefined) times.set(name, [milliseconds])
-    else known.push(milliseconds)
-  }
   const members = system.members()
-  for (const [i, member] of members.entries())
-    await callMember(member, members[(i + 1) % members.length]!, note)
+  const callAs = (role: string, member: Member): Promise<void> => {
+    const next = members[(members.findIndex(({ id }) => id === member.id) + 1) % members.length]!
+    return callMember(member, next, (call, milliseconds) => {
+      const name = `${role}: ${call}`
+      times.set(name, [...(times.get(name) ?? []), milliseconds])
+    })
+  }
+  const leader = await system.leader()
+  const followers = members.filter(({ id }) => id !== leader.id)
+  await callAs('leader', leader)
+  for (const follower of followers) await callAs('follower', follower)
+  await system.transfer(leader, followers[0]!)
+  await callAs('new leader', followers[0]!)
   const calls = [...times].map(([name, all]) => {
     const sorted = all.toSorted((a, b) => a - b)
     return [name, { median: percentileOf(sorted, 50), p95: percentileOf(sorted, 95) }] as const
@@ -84,7 +90,7 @@ async function callMember(
   const name = Buffer.from(`${PREFIX}lock`)
   const { ID: lease } = await client.call<{ ID: string }>(leases.LeaseGrant!, { TTL: 60 })
   for (let round = 0; round < ROUNDS; round++) {
-    const created = Buffer.from(`${PREFIX}${member.id}/${round}`)
+    const created = Buffer.from(`${PREFIX}${lease}/${round}`)
     const missing = { key: created, target: 'CREATE', createRevision: 0 }
     await pause()
     await time('put', kv.Put!, { key: KEY, value: KEY })

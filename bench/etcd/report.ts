@@ -69,6 +69,7 @@ export function runTable(runs: readonly Run[]): string {
     ['system', 'load', 'operation', 'in flight', 'ops/s', 'p50 ms', 'p99 ms', 'errors'].concat(
       'leader CPU µs/op',
       'leader MB',
+      'its own',
     ),
   )
   const groups = new Map<string, Run[]>()
@@ -87,6 +88,7 @@ export function runTable(runs: readonly Run[]): string {
       ...[median(({ p50 }) => p50), median(({ p99 }) => p99)],
       group.reduce((sum, { errors }) => sum + errors, 0),
       ...[median(({ leaderCpuUs }) => leaderCpuUs), median(({ leaderRssBytes: b }) => b && b / 1e6)],
+      median(({ leaderOwnBytes: b }) => b && b / 1e6),
     ])
   }
   return table.toString()

@@ -8,6 +8,7 @@ function run(pair: number, system: string, load: Run['load'], opsPerSecond: numb
   return {
     ...{ pair, system, load, op: 'put', inFlight: 16, opsPerSecond },
     ...{ p50: 1, p95: 2, p99: pair, errors: 0, leaderCpuUs: undefined, leaderRssBytes: 5e6 },
+    leaderOwnBytes: 3e6,
   }
 }
 
