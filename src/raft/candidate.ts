@@ -31,8 +31,8 @@ export class Candidate implements RoleBehaviour {
     this.#electionTimeout = state.drawElectionTimeout()
   }
 
-  get isQuiet(): boolean {
-    return false
+  get quietTicks(): number {
+    return 1
   }
 
   /** Asks all peers. Returns the next role if this node can decide alone. */

@@ -19,10 +19,11 @@ export class Follower implements RoleBehaviour {
     this.#electionTimeout = firstTimeout
   }
 
-  /** As long as the leader has not missed a heartbeat. */
-  get isQuiet(): boolean {
-    const { durability, leader, options } = this.#state
-    return leader !== undefined && !durability.busy && this.#ticksSinceLeader < 2 * options.heartbeatTicks
+  /** Until the leader has missed a heartbeat. */
+  get quietTicks(): number {
+    const { leader, options } = this.#state
+    const missedAt = Math.min(2 * options.heartbeatTicks, options.electionTicks)
+    return leader === undefined ? 1 : Math.max(1, missedAt - this.#ticksSinceLeader)
   }
 
   tick(): Transition {

@@ -10,8 +10,8 @@ export type Transition = 'follower' | 'preCandidate' | 'candidate' | 'successor'
 /** The behaviour of a node in one role. It receives only messages of the current term. */
 export interface RoleBehaviour {
   readonly role: Role
-  /** True if a heartbeat interval may pass at once: no tick within it will do anything but count. */
-  readonly isQuiet: boolean
+  /** This many ticks may pass at once, at least 1: all before the last one do nothing but count. */
+  readonly quietTicks: number
   /** @param now the driver's clock, see `Input` */
   tick(now: number | undefined): Transition
   receive(message: Message): Transition

@@ -15,7 +15,7 @@ export interface DialOptions {
   readonly maxMessageBytes?: number
   /** The other side may send this many bytes before this one has read them. Default: 64 KiB. */
   readonly windowBytes?: number
-  /** Pings the other side regularly, and closes the connection if nothing arrives in time. Default: no pings. */
+  /** Pings the other side when it is quiet, and closes the connection if nothing arrives in time. Default: no pings. */
   readonly keepalive?: KeepaliveOptions
   /** If true, the connection does not keep the process running. */
   readonly background?: boolean
@@ -93,8 +93,8 @@ export class DialedConnection implements ConnectionListener, Pingable {
     this.#host.close()
   }
 
-  get bytesRead(): number {
-    return this.#socket!.bytesRead
+  get bytesWritten(): number {
+    return this.#socket!.bytesWritten
   }
 
   sendPing(heard: () => void): void {
@@ -110,6 +110,10 @@ export class DialedConnection implements ConnectionListener, Pingable {
     if (keepalive === undefined) return
     const details = 'the other side does not answer pings'
     this.#keepalive = new Keepalive(this, keepalive, () => this.#fail({ code: status.UNAVAILABLE, details }))
+  }
+
+  heard(): void {
+    this.#keepalive?.heard()
   }
 
   idle(): void {

@@ -239,8 +239,8 @@ class ClientConnection implements AcceptedConnection {
     this.#connection.destroy(words, words === undefined ? ErrorCode.NoError : ErrorCode.EnhanceYourCalm)
   }
 
-  get bytesRead(): number {
-    return this.#arrival.socket.bytesRead
+  get bytesWritten(): number {
+    return this.#arrival.socket.bytesWritten
   }
 
   get certified(): readonly string[] | undefined {
@@ -257,6 +257,10 @@ class ClientConnection implements AcceptedConnection {
     const { connections, keepalive } = this.#options
     if (this.#arrival.refusal === undefined) connections.established(this)
     if (keepalive !== undefined) this.#keepalive = new Keepalive(this, keepalive, () => this.destroy())
+  }
+
+  heard(): void {
+    this.#keepalive?.heard()
   }
 
   closed(): void {

@@ -82,15 +82,28 @@ describe('the clock of the core', () => {
     readContext: 0,
   } as const
 
-  it('wakes a quiet node once in a heartbeat interval, and a busy one at each tick', async () => {
+  it('wakes a leader for its next heartbeat, whatever has come since the last one', async () => {
     const driven = await Driven.leading(THREE)
     await driven.clock.advance(10 * TICK_MS + 2)
     const untilTimer = (): number => Math.min(...driven.clock.timers)
-    assert.ok(untilTimer() > 3 * TICK_MS, `${untilTimer()}`)
+    const before = untilTimer()
+    assert.ok(before > TICK_MS + 1, `${before}`)
+    await driven.clock.advance(TICK_MS)
     driven.log.held = true
     driven.driver.write(new RecordedWrite('k'))
     await driven.clock.settle()
-    assert.ok(untilTimer() <= TICK_MS + 1, `${untilTimer()}`)
+    assert.equal(untilTimer(), before - TICK_MS)
+  })
+
+  it('does not wake a follower between heartbeats', async () => {
+    const driven = await Driven.create(THREE)
+    const intervalMs = 2 * TICK_MS + 1
+    for (let i = 0; i < 5; i++) {
+      await driven.receive(heartbeat)
+      const untilTimer = Math.min(...driven.clock.timers)
+      assert.ok(untilTimer > intervalMs, `${untilTimer}`)
+      await driven.clock.advance(intervalMs)
+    }
   })
 
   it('counts what has passed before a message comes, so that a promise lasts its full time after it', async () => {

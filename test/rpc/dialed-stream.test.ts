@@ -250,12 +250,12 @@ describe('a stream that is dialled', () => {
 
     it('does not give up a connection that answers no ping and still brings something', async () => {
       const clock = new ManualClock({ realTurns: true })
-      const watched = { bytesRead: 0, sendPing: () => {} }
+      const watched = { bytesWritten: 0, sendPing: () => {} }
       let silent = 0
-      new Keepalive(watched, { everyMs: 100, timeoutMs: 300, clock }, () => silent++)
+      const keepalive = new Keepalive(watched, { everyMs: 100, timeoutMs: 300, clock }, () => silent++)
       for (let round = 0; round < 20; round++) {
         clock.pass(100)
-        watched.bytesRead++
+        keepalive.heard()
         clock.pass(300)
         await until('the keepalive', () => clock.timers[0] === 100)
       }
@@ -263,6 +263,29 @@ describe('a stream that is dialled', () => {
       clock.pass(300)
       await until('silence', () => silent > 0)
       assert.deepEqual(clock.timers, [])
+    })
+
+    it('pings only when nothing has come, or nothing has gone, for a whole interval', () => {
+      const clock = new ManualClock()
+      let pings = 0
+      const watched = { bytesWritten: 0, sendPing: (answered: () => void) => (pings++, answered()) }
+      const keepalive = new Keepalive(watched, { everyMs: 100, timeoutMs: 300, clock }, assert.fail)
+      for (let round = 0; round < 50; round++) {
+        clock.pass(20)
+        watched.bytesWritten++
+        keepalive.heard()
+      }
+      for (let ms = 0; ms < 99; ms++) clock.pass(1)
+      assert.equal(pings, 0)
+      clock.pass(1)
+      assert.equal(pings, 1, 'counted from the last arrival')
+      // A sender on a slow link gets no answer to its own pings, and needs these.
+      for (let round = 0; round < 10; round++) {
+        keepalive.heard()
+        clock.pass(20)
+      }
+      assert.equal(pings, 3)
+      keepalive.stop()
     })
   })
 

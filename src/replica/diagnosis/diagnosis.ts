@@ -48,7 +48,10 @@ export class Diagnosis {
     else log.debug('synced the log', { ms: rounded(ms) })
   }
 
-  /** The driver's timer has fired, this late. The processor time since it last did tells a busy process from one that did not run. */
+  /**
+   * The driver counts time, this long after its timer was due; negative if before. The processor time since it last did tells a busy
+   * process from one that did not run.
+   */
   woke(lateMs: number): void {
     const { cpuMs, log } = this.#parts
     const before = this.#cpuMs

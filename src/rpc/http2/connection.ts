@@ -36,6 +36,8 @@ export interface ConnectionListener {
   ready?(): void
   /** A request has begun. If its headers are cut, it must be refused. Returns the listener for its stream. Called only on servers. */
   requested?(stream: Http2Stream, headers: Headers): StreamListener | undefined
+  /** Bytes have arrived. They have not been processed yet. */
+  heard?(): void
   /** The last open stream has ended. */
   idle?(): void
   /** The connection and its socket are closed. The connection's property `why` may have the reason. */
@@ -198,6 +200,7 @@ export class Connection implements StreamOwner, FrameHandler {
       if (this.#ignored > MOST_IGNORED_BYTES) this.#socket?.pause()
       return
     }
+    this.#listener.heard?.()
     try {
       this.#reader.read(this.#preface > 0 ? this.#readPreface(piece) : piece)
       const { arriving } = this.#reader
