@@ -4,6 +4,12 @@
  */
 export const ALLOCATOR_SETTINGS: Readonly<Record<string, string>> = Object.freeze({ MALLOC_ARENA_MAX: '2' })
 
+/**
+ * If the requests of one burst outlive a collection, V8 concludes that all later ones will, and allocates them in the old generation. There
+ * they keep their messages alive long after their end. Every node sets this flag itself, because `NODE_OPTIONS` does not allow it.
+ */
+export const NO_PRETENURING = '--no-allocation-site-pretenuring'
+
 /** V8 lets its young generation grow to 32 MiB, with Node 24 on a large machine to 128. A node is no faster with more than 16 MiB. */
 const YOUNG_GENERATION = '--max-semi-space-size'
 

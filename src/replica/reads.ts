@@ -1,3 +1,4 @@
+import { ChurnMap } from '../churn-map.ts'
 import type { Clock } from '../clock.ts'
 import { needsOfRead } from '../kv/rights.ts'
 import { invalid, type ErrorDetail } from '../wire/error-detail.ts'
@@ -46,7 +47,7 @@ export class WaitingReads {
   #gathered: ReadCall[] = []
   #gatheredUnderLease: ReadCall[] = []
   /** The reads of each round, by the id of its `readIndex` input. */
-  readonly #rounds = new Map<number, readonly ReadCall[]>()
+  readonly #rounds = new ChurnMap<number, readonly ReadCall[]>()
   #unconfirmed = 0
   /** Confirmed reads of keys with fast writes that are done, but not applied. */
   #delayed: { readonly call: ReadCall; readonly upTo: LogIndex }[] = []

@@ -156,7 +156,6 @@ export abstract class RoutedRequest<Request, Answer> implements Reply {
 
   #forward(leader: LeaderHint): void {
     const { caller } = this
-    const isCongested = (): boolean => this.congested
     const timing = (this.#forwarding = this.ways.store.timeline?.forwarding(
       this.method.path,
       this,
@@ -169,9 +168,8 @@ export abstract class RoutedRequest<Request, Answer> implements Reply {
       peerName: caller.peerName,
       authorization: caller.authorization,
       trace: timing?.span?.context() ?? caller.trace,
-      get congested() {
-        return isCongested()
-      },
+      // Not a getter: V8 would put it into the old generation, and the whole request with it.
+      isCongested: () => this.congested,
       answer: (response, applied) =>
         this.#whenApplied(applied, () => {
           timing?.end()

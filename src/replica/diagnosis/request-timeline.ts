@@ -1,3 +1,4 @@
+import { ChurnMap } from '../../churn-map.ts'
 import type { Clock } from '../../clock.ts'
 import type { CommandResult } from '../../kv/types.ts'
 import type { Input, Output } from '../../raft/boundary.ts'
@@ -45,13 +46,13 @@ export class RequestTimeline {
   readonly #parts: TimelineParts
   /** The requests that the core has not seen yet. */
   readonly #queued = {
-    write: new Set<TimedRequest>(),
-    read: new Set<TimedRequest>(),
-    leaseRead: new Set<TimedRequest>(),
+    write: new Queue(),
+    read: new Queue(),
+    leaseRead: new Queue(),
   }
   /** In the order of the log. */
-  readonly #uncommitted = new Set<TimedRequest>()
-  readonly #unconfirmed = new Set<TimedRequest>()
+  readonly #uncommitted = new Queue()
+  readonly #unconfirmed = new Queue()
 
   constructor(parts: TimelineParts) {
     this.#parts = parts
@@ -92,31 +93,35 @@ export class RequestTimeline {
   /** Moves on the requests that a step of the core concerns. */
   stepped(input: Input, output: Output, commitIndex: LogIndex): void {
     if (input.type === 'readIndex') {
-      for (const request of input.now === undefined ? this.#queued.read : this.#queued.leaseRead) {
+      const queue = input.now === undefined ? this.#queued.read : this.#queued.leaseRead
+      for (const request of queue.values()) {
         request.awaitedId = input.id
         request.waitIn(this.#unconfirmed)
       }
     }
     if (output.reads.length > 0) {
-      for (const request of this.#unconfirmed)
+      for (const request of this.#unconfirmed.values())
         if (output.reads.includes(request.awaitedId)) request.finishIn('read')
     }
     if (input.type === 'persisted') {
-      for (const { awaitedId, timing } of this.#uncommitted)
+      for (const { awaitedId, timing } of this.#uncommitted.values())
         if (awaitedId <= input.writeId) timing.storedBy(this.#parts.id)
     } else if (input.type === 'message' && input.message.type === 'appendReply' && input.message.success) {
       const { from, matchIndex } = input.message
-      for (const { timing } of this.#uncommitted) {
+      for (const { timing } of this.#uncommitted.values()) {
         if (timing.index! > matchIndex) break
         timing.storedBy(from)
       }
     } else return
-    for (const request of this.#uncommitted) {
+    for (const request of this.#uncommitted.values()) {
       if (request.timing.index! > commitIndex) break
       request.finishIn('apply')
     }
   }
 }
+
+/** Requests that wait for the same thing, the oldest first. Each is its own key. */
+class Queue extends ChurnMap<TimedRequest, TimedRequest> {}
 
 /** The times of one request. At its end they become a line of the log, spans, or nothing. */
 export class Timing {
@@ -204,7 +209,7 @@ class TimedRequest implements Reply {
   /** The id of the disk write, or of the round of reads, that it waits for. */
   awaitedId = 0
   readonly #reply: Reply
-  #queue: Set<TimedRequest> | undefined
+  #queue: Queue | undefined
 
   constructor(reply: Reply, timing: Timing) {
     this.#reply = reply
@@ -212,9 +217,10 @@ class TimedRequest implements Reply {
   }
 
   /** Leaves the queue that it is in, for another one or for none. */
-  waitIn(queue: Set<TimedRequest> | undefined): void {
+  waitIn(queue: Queue | undefined): void {
     this.#queue?.delete(this)
-    this.#queue = queue?.add(this)
+    this.#queue = queue
+    queue?.set(this, this)
   }
 
   /** Enters the last stage, which does not depend on the core. */

@@ -1,6 +1,7 @@
 import { performance } from 'node:perf_hooks'
 import type { Duplex } from 'node:stream'
 import { setTimeout } from 'node:timers'
+import { ChurnMap } from '../../churn-map.ts'
 import type { Clock } from '../../clock.ts'
 import { FrameParser, type FrameHandler, FrameReader } from './frame-parser.ts'
 import {
@@ -69,7 +70,7 @@ export class Connection implements StreamOwner, FrameHandler {
   readonly #limits: ConnectionLimits
   readonly #flood: FloodLimit
   readonly #reader: FrameReader
-  readonly #streams = new Map<number, Http2Stream>()
+  readonly #streams = new ChurnMap<number, Http2Stream>()
   /** The newest streams that this side has reset. Frames for them may still arrive. */
   readonly #reset = new Set<number>()
   #socket: Duplex | undefined
