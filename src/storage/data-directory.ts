@@ -63,7 +63,7 @@ export interface DataDirectory {
   /** Begins to build a state from a snapshot. Throws SnapshotError if `meta` is invalid. */
   buildState(name: string, meta: Uint8Array): Promise<SnapshotBuilder>
   /** The incarnation of every peer that this node has ever accepted. */
-  peerIncarnations(): Map<NodeId, number>
+  peerIncarnations(): ReadonlyMap<NodeId, number>
   /** Resolves when the peer's incarnation is durable. Rejects with DiskError or DiskFullError. */
   rememberPeer(id: NodeId, incarnation: number): Promise<void>
   readonly starts: StartMemory

@@ -12,7 +12,7 @@ export const PEERS_FILE = 'peers'
  */
 export class PeersFile {
   readonly #disk: Disk
-  readonly #incarnations: Map<NodeId, number>
+  #incarnations: ReadonlyMap<NodeId, number>
   #writing: Promise<void> = Promise.resolve()
 
   private constructor(disk: Disk, incarnations: Map<NodeId, number>) {
@@ -39,9 +39,9 @@ export class PeersFile {
     return new PeersFile(disk, incarnations)
   }
 
-  /** A copy of the known incarnations. */
-  incarnations(): Map<NodeId, number> {
-    return new Map(this.#incarnations)
+  /** The known incarnations. */
+  incarnations(): ReadonlyMap<NodeId, number> {
+    return this.#incarnations
   }
 
   /** Resolves when the peer's incarnation is durable. Rejects with DiskError or DiskFullError. */
@@ -51,7 +51,7 @@ export class PeersFile {
       if (this.#incarnations.get(id) === incarnation) return
       const next = new Map(this.#incarnations).set(id, incarnation)
       await this.#disk.replaceFile(PEERS_FILE, encodeChecked(Object.fromEntries(next)))
-      this.#incarnations.set(id, incarnation)
+      this.#incarnations = next
     })
     this.#writing = written.catch(() => undefined)
     return written

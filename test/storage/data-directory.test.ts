@@ -58,7 +58,6 @@ describe('data directory', () => {
       assert.equal(directory.peerIncarnations().size, 0)
       await Promise.all([directory.rememberPeer('n2', 22), directory.rememberPeer('n3', 33)])
       await directory.rememberPeer('__proto__', 5)
-      directory.peerIncarnations().clear()
       assert.equal(directory.peerIncarnations().size, 3)
     })
     await opened(disk, async (directory) => {

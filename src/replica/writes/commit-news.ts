@@ -25,6 +25,8 @@ export class CommitNews {
   /** The number of writes since the last pause. */
   #burst = 0
   #appliedAt = -Infinity
+  /** The last write came alone, through a follower. */
+  #isForwarded = false
   #isSoon = false
   #waiting: Timer | undefined
 
@@ -40,6 +42,7 @@ export class CommitNews {
    */
   wrote(isAlone: boolean, isForwarded: boolean): void {
     const hasPaused = isAlone && this.#parts.clock.now() - this.#appliedAt >= PAUSE_MS
+    this.#isForwarded = isForwarded && isAlone
     this.#burst = isForwarded || hasPaused ? 0 : this.#burst + 1
     this.#waiting?.cancel()
     this.#waiting = undefined
@@ -50,11 +53,12 @@ export class CommitNews {
     this.#appliedAt = this.#parts.clock.now()
   }
 
-  /** Has the followers told of the news, if there is any. Not before the answers to the clients of this node have left. */
+  /** Has the followers told of the news, if there is any. Answers to the clients of this node leave first, if there may be some. */
   tellSoon(): void {
     const { clock } = this.#parts
     if (this.#isSoon || !this.#parts.hasNews()) return
-    if (this.#burst < BURST_WRITES) {
+    if (this.#isForwarded) this.#parts.tell()
+    else if (this.#burst < BURST_WRITES) {
       this.#isSoon = true
       clock.soon(() => {
         this.#isSoon = false

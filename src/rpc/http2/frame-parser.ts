@@ -360,8 +360,9 @@ class HeaderBlocks {
     const known = this.#known.get(name)
     if (known !== undefined) return known
     const headers = new Headers(decoder.decode(bytes, from, to, headerBytes))
-    if (this.#knownSince === decoder.changes && this.#known.size < MOST_REMEMBERED)
-      this.#known.set(name, headers)
+    // Blocks that come only once must not keep out those that are repeated.
+    if (this.#known.size === MOST_REMEMBERED) this.#known.clear()
+    if (this.#knownSince === decoder.changes) this.#known.set(name, headers)
     return headers
   }
 }

@@ -19,6 +19,8 @@ export class Headers {
   readonly isCut: boolean
   readonly #values = new Map<string, string>()
   #isRequest: boolean | undefined
+  #isResponse: boolean | undefined
+  #isTrailers: boolean | undefined
   memo: unknown = undefined
 
   constructor({ fields, isCut }: DecodedBlock) {
@@ -44,12 +46,12 @@ export class Headers {
 
   /** True if these are valid response headers (section 8.3.2). */
   get isResponse(): boolean {
-    return this.#values.has(':status') && this.#isWellFormed(RESPONSE)
+    return (this.#isResponse ??= this.#values.has(':status') && this.#isWellFormed(RESPONSE))
   }
 
   /** True if these are valid trailers (section 8.1). */
   get isTrailers(): boolean {
-    return this.#isWellFormed(NONE)
+    return (this.#isTrailers ??= this.#isWellFormed(NONE))
   }
 
   /** @param pseudo the pseudo-header fields that are allowed, each once and before all others */

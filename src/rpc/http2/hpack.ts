@@ -212,30 +212,28 @@ function broken(why: string): ConnectionError {
 
 /** Encodes fields without changing the dynamic table. So the result can be sent any number of times, on any connection. */
 export function encodeHeaders(fields: readonly Field[]): Buffer {
-  const parts: Buffer[] = []
+  // One character for each byte.
+  let block = ''
   for (const [name, value] of fields) {
-    const whole = WHOLE.get(`${name}\0${value}`)
-    if (whole !== undefined) parts.push(integer(0x80, 0x7f, whole))
-    else {
-      const index = NAMED.get(name) ?? 0
-      parts.push(integer(0, 0x0f, index), ...(index === 0 ? text(name) : []), ...text(value))
-    }
+    const index = NAMED.get(name) ?? 0
+    const whole = index === 0 ? undefined : WHOLE.get(`${name}\0${value}`)
+    if (whole !== undefined) block += integer(0x80, 0x7f, whole)
+    else block += integer(0, 0x0f, index) + (index === 0 ? text(name) : '') + text(value)
   }
-  return Buffer.concat(parts)
+  return Buffer.from(block, 'latin1')
 }
 
-function text(value: string): Buffer[] {
-  const bytes = Buffer.from(value, 'latin1')
-  return [integer(0, 0x7f, bytes.length), bytes]
+function text(value: string): string {
+  return integer(0, 0x7f, value.length) + value
 }
 
 /** @param pattern the high bits of the first byte @param mask the bits in which the number begins */
-function integer(pattern: number, mask: number, value: number): Buffer {
-  if (value < mask) return Buffer.of(pattern | value)
+function integer(pattern: number, mask: number, value: number): string {
+  if (value < mask) return String.fromCharCode(pattern | value)
   const bytes = [pattern | mask]
   let rest = value - mask
   for (; rest >= 128; rest = Math.floor(rest / 128)) bytes.push((rest % 128) + 128)
-  return Buffer.from([...bytes, rest])
+  return String.fromCharCode(...bytes, rest)
 }
 
 /**
