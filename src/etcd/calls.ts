@@ -1,3 +1,4 @@
+import { isInParts, type Outgoing } from '../rpc/message-framing.ts'
 import { status } from '../rpc/status.ts'
 import type { CallStatus } from '../rpc/trailers.ts'
 import type { UnaryHandler } from '../rpc/unary-call.ts'
@@ -32,8 +33,8 @@ export function unaryHandler(method: Method, answer: Answer): UnaryHandler {
 }
 
 /** Encodes a response, unless it is encoded. */
-export function encoded(method: Method, response: object): Uint8Array {
-  return response instanceof Uint8Array ? response : method.responseSerialize(response)
+export function encoded(method: Method, response: object): Outgoing {
+  return response instanceof Uint8Array || isInParts(response) ? response : method.responseSerialize(response)
 }
 
 /** The status for an error. One that nobody has expected concerns only this call: this layer has no state. */
@@ -47,6 +48,7 @@ export interface EtcdStream extends IncomingStream {
   readonly context: { readonly headers: { get(name: string): string | undefined } }
   /** Sends the response headers. Otherwise they are sent with the first message. */
   begin(): void
+  send(message: Outgoing): void
   /** Ends the stream after all messages that were sent. */
   finish(last: CallStatus): void
 }
@@ -55,7 +57,7 @@ export interface EtcdStream extends IncomingStream {
 const ENOUGH_BYTES = 1024 * 1024
 
 /** Sends a response. Resolves when there is room for the next one. Rejects if the client is gone. */
-export type Send = (response: Uint8Array) => Promise<void>
+export type Send = (response: Outgoing) => Promise<void>
 
 /** Makes the handler of a method with one request and any number of responses. */
 export function responsesHandler<Request>(

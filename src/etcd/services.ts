@@ -122,8 +122,11 @@ export function etcdServices({
 }
 
 /** A RangeStreamResponse with this RangeResponse. */
-function wrapped(response: Uint8Array): Uint8Array {
-  const writer = new Writer(response.length + 8)
-  writer.bytes(1, response)
-  return writer.finish()
+function wrapped(response: readonly Uint8Array[]): readonly Uint8Array[] {
+  const writer = new Writer(8)
+  writer.head(
+    1,
+    response.reduce((size, part) => size + part.length, 0),
+  )
+  return [writer.finish(), ...response]
 }

@@ -133,7 +133,7 @@ export class WatchStream implements IncomingListener {
         range,
         user,
         expiresAtMs,
-        id: encoded(method, id === '0' ? {} : { watch_id: id }),
+        id: method.responseSerialize(id === '0' ? {} : { watch_id: id }),
         isCongested: this.#isCongested,
       },
       (last) => {
@@ -331,9 +331,9 @@ export class Watcher implements WatchSink<EtcdNews> {
   }
 
   send({ revision, events, error, response, unfinished }: EtcdNews): void {
+    const { expiresAtMs, id, request, stream } = this.#parts
     // The client comes again, with a new token. Not at once, because all watches are being gone through.
-    if (Date.now() >= this.#parts.expiresAtMs) return queueMicrotask(() => this.#end())
-    const { id, request, stream } = this.#parts
+    if (expiresAtMs < Infinity && Date.now() >= expiresAtMs) return queueMicrotask(() => this.#end())
     if (error !== undefined) {
       const { code, message: reason, oldestRevision = 1 } = error
       this.#end(code === 'COMPACTED' ? { compact_revision: oldestRevision } : { cancel_reason: reason })
@@ -349,7 +349,7 @@ export class Watcher implements WatchSink<EtcdNews> {
       // Most watches want just this. It was made once for all of them, and only the id is missing.
       this.#sentUpTo = revision
       this.#isQuiet = false
-      stream.send(Buffer.concat([id, response], id.length + response.length))
+      stream.send([id, response])
       return
     }
     const wanted = events.filter(({ isDeletion }) => !filters.includes(isDeletion ? NO_DELETIONS : NO_PUTS))

@@ -10,7 +10,7 @@ import {
   type IncomingStream,
   type StreamStatus,
 } from './message-stream.ts'
-import { MessageReader, type MessageTaker, type MessageWriter } from './message-framing.ts'
+import { MessageReader, type MessageTaker, type MessageWriter, type Outgoing } from './message-framing.ts'
 import { status } from './status.ts'
 import { authorizationIn } from './caller-headers.ts'
 import { startTimer } from './timeouts.ts'
@@ -99,7 +99,7 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageTa
     this.#stream.headers(metadata === undefined ? ANSWER_HEADERS : answerHeaders(metadata), false)
   }
 
-  send(message: Uint8Array): void {
+  send(message: Outgoing): void {
     if (this.#last !== undefined) return
     this.begin()
     this.context.writer.write(this.#stream, message)

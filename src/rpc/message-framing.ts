@@ -6,14 +6,37 @@ export const PREFIX_BYTES = 5
 /** The first buffer for a message, in bytes. It grows as data arrives, because a sender can announce any length for free. */
 const FIRST_BYTES = 16 * 1024
 
+const NO_BYTES = new Uint8Array(0)
+
+/** A message to be sent: whole, or in parts, which saves copying them together. */
+export type Outgoing = Uint8Array | readonly Uint8Array[]
+
+/** Tells parts from bytes, and from an object that is not encoded yet. */
+export function isInParts(message: unknown): message is readonly Uint8Array[] {
+  return Array.isArray(message)
+}
+
+/** The message in one piece. */
+export function whole(message: Outgoing): Uint8Array {
+  return isInParts(message) ? Buffer.concat(message) : message
+}
+
 /** Sends messages on any number of streams. */
 export class MessageWriter {
   readonly #prefix = Buffer.alloc(PREFIX_BYTES)
 
   /** @param message must not change afterwards */
-  write(stream: Http2Stream, message: Uint8Array): void {
-    this.#prefix.writeUInt32BE(message.length, 1)
-    stream.data(this.#prefix, message)
+  write(stream: Http2Stream, message: Outgoing): void {
+    if (!isInParts(message)) {
+      this.#prefix.writeUInt32BE(message.length, 1)
+      stream.data(this.#prefix, message)
+      return
+    }
+    let length = 0
+    for (const part of message) length += part.length
+    this.#prefix.writeUInt32BE(length, 1)
+    stream.data(this.#prefix, message[0] ?? NO_BYTES)
+    for (let i = 1; i < message.length; i++) stream.data(NO_BYTES, message[i]!)
   }
 }
 
@@ -63,9 +86,7 @@ export class MessageReader {
   read(bytes: Buffer, from: number, to: number): void {
     for (let at = from; at < to && !this.#stopped;) {
       if (this.#message === undefined) {
-        const taken = bytes.copy(this.#prefix, this.#prefixBytes, at, to)
-        this.#prefixBytes += taken
-        at += taken
+        while (this.#prefixBytes < PREFIX_BYTES && at < to) this.#prefix[this.#prefixBytes++] = bytes[at++]!
         if (this.#prefixBytes < PREFIX_BYTES || !this.#begin()) return
       }
       const message = this.#roomy()

@@ -4,7 +4,7 @@ import { grpcError } from './grpc-errors.ts'
 import { ErrorCode } from './http2/frames.ts'
 import type { Http2Stream, StreamListener } from './http2/stream.ts'
 import type { Asking } from './message-stream.ts'
-import { MessageReader, type MessageTaker, type MessageWriter } from './message-framing.ts'
+import { MessageReader, type MessageTaker, type MessageWriter, type Outgoing } from './message-framing.ts'
 import { status } from './status.ts'
 import { startTimer } from './timeouts.ts'
 import { ANSWER_HEADERS, OK_TRAILERS, onlyTrailers, type CallStatus } from './trailers.ts'
@@ -27,7 +27,7 @@ export interface UnaryCall extends Asking {
   /** True if the client wants to hear soon if there is no leader, as clients of etcd do. Default: no. */
   readonly needsLeader?: boolean
   /** @param trailers additional trailers, encoded with the status; default: none */
-  answer(response: Bytes, trailers?: Buffer): void
+  answer(response: Outgoing, trailers?: Buffer): void
   fail(why: CallStatus): void
   /** Calls `run` if the client cancels the call, disconnects, or reaches its deadline. */
   whenCancelled(run: () => void): void
@@ -120,7 +120,7 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
     return this.#isOver || this.#context.backlog.isCongested
   }
 
-  answer(response: Bytes, trailers = OK_TRAILERS): void {
+  answer(response: Outgoing, trailers = OK_TRAILERS): void {
     if (!this.#finish()) return
     const stream = this.#stream
     stream.headers(ANSWER_HEADERS, false)

@@ -1,5 +1,5 @@
 import type { ChangeRead, StateMachine } from '../kv/types.ts'
-import { type KeyRange, keyAfter, prefixEnd } from '../wire/range.ts'
+import { isSingleKey, type KeyRange, prefixEnd } from '../wire/range.ts'
 import type { WatchRequest } from '../wire/watch.ts'
 import { News, type NewsForm, progress, readEvents } from './events.ts'
 
@@ -204,7 +204,7 @@ function kindOf({ from, to }: KeyRange): 'key' | 'prefix' | 'other' {
   const end = prefixEnd(from)
   if (to === undefined || end === undefined) return to === end ? 'prefix' : 'other'
   if (Buffer.compare(to, end) === 0) return 'prefix'
-  return Buffer.compare(to, keyAfter(from)) === 0 ? 'key' : 'other'
+  return isSingleKey({ from, to }) ? 'key' : 'other'
 }
 
 /** The bytes as a string of as many characters. */

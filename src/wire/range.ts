@@ -75,6 +75,13 @@ export function keyAfter(key: Uint8Array): Uint8Array {
   return next
 }
 
+/** True if a range has room for one key only. */
+export function isSingleKey({ from, to }: KeyRange): boolean {
+  if (to?.length !== from.length + 1 || to[from.length] !== 0) return false
+  for (let i = 0; i < from.length; i++) if (from[i] !== to[i]) return false
+  return true
+}
+
 /** The smallest key that is greater than every key with this prefix; undefined if there is none. */
 export function prefixEnd(prefix: Uint8Array): Uint8Array | undefined {
   let length = prefix.length

@@ -216,7 +216,9 @@ export function transactionOperation({
   etcdRules,
 }: EncodedOperation): TransactionOperation {
   const { conditions, then, otherwise } = transaction
-  return { type: 'transaction', conditions, then, otherwise, maxAnswerBytes, ...(etcdRules && { etcdRules }) }
+  return etcdRules
+    ? { type: 'transaction', conditions, then, otherwise, maxAnswerBytes, etcdRules }
+    : { type: 'transaction', conditions, then, otherwise, maxAnswerBytes }
 }
 
 type ResultOf<Type extends StepResult['type']> = Extract<StepResult, { readonly type: Type }>
@@ -317,6 +319,7 @@ interface Writes {
  * may both be done put the same key, and none deletes a key that another puts. Undefined if nothing is.
  */
 export function transactionProblem(transaction: Transaction): ErrorDetail | undefined {
+  if (isPlain(transaction.then) && isPlain(transaction.otherwise)) return undefined
   try {
     writesOf(transaction)
     return undefined
@@ -324,6 +327,13 @@ export function transactionProblem(transaction: Transaction): ErrorDetail | unde
     if (error instanceof Fault) return invalid(error.message)
     throw error
   }
+}
+
+/** True for a branch in which nothing can be wrong, as in most: it has one simple step at most. */
+function isPlain(steps: readonly Step[]): boolean {
+  const step = steps[0]
+  if (step === undefined) return true
+  return steps.length === 1 && step.type !== 'transaction' && !(step.type === 'range' && step.changes)
 }
 
 class Fault extends Error {}

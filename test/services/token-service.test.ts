@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Rights } from '../../src/kv/rights.ts'
 import type { Asking } from '../../src/rpc/message-stream.ts'
+import { whole } from '../../src/rpc/message-framing.ts'
 import type { UnaryCall } from '../../src/rpc/unary-call.ts'
 import { Callers } from '../../src/services/callers.ts'
 import { tokenHandler } from '../../src/services/token-service.ts'
@@ -30,7 +31,7 @@ class Issuer {
       const call: Partial<UnaryCall> = {
         ...asking,
         request: issueTokenRequest.encode({ ttlSeconds }),
-        answer: (response) => resolve(issueTokenResponse.decode(response)),
+        answer: (response) => resolve(issueTokenResponse.decode(whole(response))),
         fail: ({ details }) => resolve(details ?? ''),
       }
       tokenHandler(this, new Callers(this), () => {})(call as UnaryCall)

@@ -3,6 +3,7 @@ import { status } from '../../rpc/status.ts'
 import { bodyOf, type PlainRequest, type PlainResponse } from '../../rpc/plain-request.ts'
 import { authorizationIn, needsLeader, traceIn } from '../../rpc/caller-headers.ts'
 import type { CallStatus } from '../../rpc/trailers.ts'
+import { type Outgoing, whole } from '../../rpc/message-framing.ts'
 import type { UnaryCall } from '../../rpc/unary-call.ts'
 import type { Caller } from '../../services/routed-request.ts'
 import { ETCD_CLUSTER_VERSION, ETCD_VERSION } from '../admin/maintenance.ts'
@@ -241,9 +242,9 @@ class JsonStream implements EtcdStream {
     if (!this.#response.headersSent) this.#response.writeHead(code, { 'Content-Type': 'application/json' })
   }
 
-  send(message: Uint8Array): void {
+  send(message: Outgoing): void {
     this.#begin(200)
-    this.#response.write(`{"result":${this.#show(message)}}\n`)
+    this.#response.write(`{"result":${this.#show(whole(message))}}\n`)
   }
 
   end(): void {
@@ -289,7 +290,7 @@ class LocalCall implements UnaryCall {
   readonly peerName: string | undefined
   readonly authorization: string | undefined
   readonly trace: Caller['trace']
-  readonly answer: (response: Uint8Array) => void
+  readonly answer: (response: Outgoing) => void
   readonly fail: (why: CallStatus) => void
   readonly #caller: Caller
 
@@ -307,7 +308,7 @@ class LocalCall implements UnaryCall {
     this.peerName = caller.peerName
     this.authorization = caller.authorization
     this.trace = caller.trace
-    this.answer = (response) => ended.answer(response)
+    this.answer = (response) => ended.answer(whole(response))
     this.fail = (why) => ended.fail(why)
     this.#caller = caller
   }

@@ -7,7 +7,8 @@ import type { RangeRequest, RequestOp, TxnRequest } from '../messages.ts'
 import type { EtcdNode } from '../node.ts'
 import { readWhole, sizeOf } from './range.ts'
 import { keyRangeOf } from './ranges.ts'
-import { type FoundRange, responsesOf, transactionOf } from './txn.ts'
+import type { FoundRange, TxnOutcome } from './responses.ts'
+import { transactionOf } from './txn.ts'
 
 /** Entries of which puts keep a part, by key as a latin1 string. */
 type KeptEntries = ReadonlyMap<string, KeyEntry>
@@ -20,7 +21,7 @@ export async function runForOlderNodes(
   node: EtcdNode,
   request: TxnRequest,
   caller: Caller,
-): Promise<{ revision: number; succeeded: boolean; responses: object[] }> {
+): Promise<TxnOutcome> {
   const past = await readPast(node, rangesOfPast(request), caller)
   const keys = keepingKeys(request)
   for (;;) {
@@ -38,8 +39,7 @@ export async function runForOlderNodes(
       if (inner?.type !== 'transaction') throw new Error('the transaction in a transaction has no result')
       ;({ succeeded, results } = inner)
     }
-    const { revision } = answer
-    return { revision, succeeded, responses: responsesOf(request, { succeeded, results }, revision, past) }
+    return { revision: answer.revision, succeeded, results, past }
   }
 }
 

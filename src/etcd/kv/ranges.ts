@@ -1,4 +1,4 @@
-import { keyAfter, WHOLE_RANGE, type KeyRange, type RangeQuery } from '../../wire/range.ts'
+import { keyAfter, type KeyRange, type RangeQuery } from '../../wire/range.ts'
 import type { KeyEntry } from '../../wire/types.ts'
 import { NO_BYTES } from '../../wire/protobuf.ts'
 import { errors } from '../errors.ts'
@@ -56,28 +56,33 @@ export function planOf(request: RangeRequest): RangePlan {
   const limit = uint(request.limit)
   const isReverse = target === KEY && order === DESCEND
   const compare = target === KEY ? undefined : TARGETS[target]
-  const filters = {
-    minModRevision: uint(request.min_mod_revision),
-    maxModRevision: uint(request.max_mod_revision),
-    minCreateRevision: uint(request.min_create_revision),
-    maxCreateRevision: uint(request.max_create_revision),
-  }
+  const { from, to } = keyRangeOf(request)
   // No revision is below 0.
-  if (isBelowZero(request.max_mod_revision) || isBelowZero(request.max_create_revision))
-    filters.minModRevision = Number.MAX_SAFE_INTEGER
-  const isFiltered = Object.values(filters).some((revision) => revision > 0)
+  const isVoid = isBelowZero(request.max_mod_revision) || isBelowZero(request.max_create_revision)
+  const minModRevision = isVoid ? Number.MAX_SAFE_INTEGER : uint(request.min_mod_revision)
+  const maxModRevision = uint(request.max_mod_revision)
+  const minCreateRevision = uint(request.min_create_revision)
+  const maxCreateRevision = uint(request.max_create_revision)
+  const isFiltered = minModRevision + maxModRevision + minCreateRevision + maxCreateRevision > 0
   return {
+    // No spread here: V8 takes a microsecond for each property that follows one.
     query: {
-      ...WHOLE_RANGE,
-      ...keyRangeOf(request),
-      ...filters,
-      reverse: isReverse,
+      from,
+      to,
       limit: compare === undefined ? limit : 0,
+      reverse: isReverse,
       // Values that are sorted by have to be read.
       keysOnly: keysOnly && compare !== TARGETS[4],
       countOnly: request.count_only,
       // Otherwise, the entries are counted.
       total: limit > 0 || isFiltered,
+      delimiter: NO_BYTES,
+      minModRevision,
+      maxModRevision,
+      minCreateRevision,
+      maxCreateRevision,
+      foldAfter: 0,
+      changes: false,
     },
     sort: compare && (order === DESCEND ? (a, b) => compare(b, a) : compare),
     limit,

@@ -82,11 +82,15 @@ export class Sending {
     this.#outbox.bytes(bytes)
   }
 
-  /** Writes a frame. Its payload may have two parts. Data uses up the connection's window. */
+  /**
+   * Writes a frame. Its payload may have two parts. Data uses up the connection's window, and joins the frame before it if that has
+   * data of the same stream.
+   */
   write(type: number, flags: number, stream: number, one: Uint8Array, other?: Uint8Array): void {
     const length = one.length + (other?.length ?? 0)
     if (type === FrameType.Data) this.#sendable -= length
-    this.#outbox.head(type, flags, stream, length)
+    if (type !== FrameType.Data || !this.#outbox.extend(flags, stream, length))
+      this.#outbox.head(type, flags, stream, length)
     this.#outbox.bytes(one)
     if (other !== undefined) this.#outbox.bytes(other)
     if (type === FrameType.Data) this.#outbox.flushIfLarge()
@@ -218,6 +222,11 @@ class Outbox {
   #chunks: Buffer[] = []
   #bytes = 0
   #scheduled = false
+  /** The newest frame, if it has data and can take more: its stream (otherwise 0), its length, and the place of its head. */
+  #openStream = 0
+  #openLength = 0
+  #openSlab: Buffer = NO_BYTES
+  #openAt = 0
 
   /** Sets the socket, and writes to it what has been gathered. */
   attach(socket: Duplex): void {
@@ -231,6 +240,7 @@ class Outbox {
     this.#chunks = []
     this.#from = this.#to
     this.#bytes = 0
+    this.#openStream = 0
   }
 
   /** True if data has to wait, because there is no socket yet or it holds enough. The socket's 'drain' event ends that. */
@@ -257,12 +267,31 @@ class Outbox {
     slab[at + 6] = stream >> 16
     slab[at + 7] = stream >> 8
     slab[at + 8] = stream
+    this.#openStream = type === FrameType.Data && flags === 0 ? stream : 0
+    this.#openLength = length
+    this.#openSlab = slab
+    this.#openAt = at
     this.#wrote(HEAD_BYTES)
+  }
+
+  /** Makes the newest frame longer, instead of a new one with data. The payload must follow. Returns false if that is not possible. */
+  extend(flags: number, stream: number, more: number): boolean {
+    const length = this.#openLength + more
+    if (stream !== this.#openStream || length > MAX_FRAME_BYTES) return false
+    const slab = this.#openSlab
+    const at = this.#openAt
+    slab[at + 1] = length >> 8
+    slab[at + 2] = length
+    slab[at + 4] = flags
+    this.#openLength = length
+    if (flags !== 0) this.#openStream = 0
+    return true
   }
 
   /** Writes bytes. They must not change afterwards. */
   bytes(bytes: Uint8Array): void {
     const { length } = bytes
+    if (length === 0) return
     if (length < LARGE_BYTES) {
       this.#reserve(length)
       this.#slab.set(bytes, this.#to)
@@ -290,7 +319,8 @@ class Outbox {
     const bytes = this.#bytes
     this.#chunks = []
     this.#bytes = 0
-    this.#slab = NO_BYTES
+    this.#slab = this.#openSlab = NO_BYTES
+    this.#openStream = 0
     this.#slabBytes = Math.min(Math.max(2 ** Math.ceil(Math.log2(bytes)), MIN_SLAB_BYTES), MAX_SLAB_BYTES)
     this.#from = 0
     this.#to = 0

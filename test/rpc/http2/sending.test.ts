@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { Flag, FrameType, Setting } from '../../../src/rpc/http2/frames.ts'
+import { Flag, FrameType, MAX_FRAME_BYTES, Setting } from '../../../src/rpc/http2/frames.ts'
+import type { Http2Stream } from '../../../src/rpc/http2/stream.ts'
 import { Accepted, frame, GREETING, REQUEST, settings, turn, uint32 } from './support.ts'
 
 const WINDOW = 2 ** 20
@@ -32,6 +33,37 @@ describe('many small messages in one turn', () => {
     const { accepted, unsentBytes } = burst({ stuck: false })
     assert.equal(unsentBytes, 0)
     await assertAllSent(accepted)
+    const { frames } = accepted.socket
+    assert.ok(frames.length < 40, `they share frames: ${frames.length}`)
+    assert.ok(frames.every(({ payload }) => payload.length <= MAX_FRAME_BYTES))
+  })
+
+  it('share a frame only with the data of their own stream right before them', async () => {
+    const accepted = new Accepted()
+    const requests = [1, 3].map((id) =>
+      frame(FrameType.Headers, Flag.EndHeaders | Flag.EndStream, id, REQUEST),
+    )
+    accepted.receive(GREETING, ...requests)
+    const [one, other] = accepted.streams.map(({ stream }) => stream) as [Http2Stream, Http2Stream]
+    const large = Buffer.alloc(9000, 3)
+    one.data(PREFIX, large)
+    one.data(PREFIX, MESSAGE)
+    other.data(PREFIX, MESSAGE)
+    one.data(PREFIX, MESSAGE)
+    await turn()
+    one.data(PREFIX, MESSAGE)
+    one.end()
+    await turn()
+    const data = accepted.socket.frames.filter(({ type }) => type === FrameType.Data)
+    assert.deepEqual(
+      data.map(({ stream, flags, payload }) => [stream, flags, Buffer.from(payload)]),
+      [
+        [1, 0, Buffer.concat([PREFIX, large, PREFIX, MESSAGE])],
+        [3, 0, Buffer.concat([PREFIX, MESSAGE])],
+        [1, 0, Buffer.concat([PREFIX, MESSAGE])],
+        [1, Flag.EndStream, Buffer.concat([PREFIX, MESSAGE])],
+      ],
+    )
   })
 
   it('wait if it does not, and follow in order', async () => {

@@ -1,0 +1,119 @@
+import { Writer } from '../../wire/protobuf.ts'
+import type { ReadAnswer } from '../../wire/reads.ts'
+import type { StepAnswer } from '../../wire/transaction.ts'
+import type { KeyEntry } from '../../wire/types.ts'
+import { type RangeRequest, type RequestOp, type TxnRequest, writeKeyValue } from '../messages.ts'
+import type { EtcdNode } from '../node.ts'
+import { arranged, planOf } from './ranges.ts'
+
+/** The entries that a step of a transaction has read. */
+export interface FoundRange {
+  readonly entries: readonly KeyEntry[]
+  readonly more: boolean
+  readonly count: number
+}
+
+/** The branch of a transaction that was taken. */
+interface Branch {
+  readonly succeeded: boolean
+  readonly results: readonly StepAnswer[]
+}
+
+/** What a transaction has done. */
+export interface TxnOutcome extends Branch {
+  readonly revision: number
+  /** What was read of older revisions before the transaction. Default: nothing. */
+  readonly past?: ReadonlyMap<RangeRequest, FoundRange>
+}
+
+/** The fields of a ResponseOp. */
+const RESPONSE_FIELDS = Object.freeze({ range: 1, put: 2, delete: 3, transaction: 4 })
+
+/** Encodes a TxnResponse. By hand, because every write of Kubernetes is a transaction, and the generic encoder is slow. */
+export function txnResponse(node: EtcdNode, request: TxnRequest, outcome: TxnOutcome): Uint8Array {
+  const responses = new Responses(node, outcome)
+  responses.writeBranch(request, outcome)
+  return responses.writer.finish()
+}
+
+/** Encodes the response to a request that was run as the only step of a transaction. */
+export function stepResponse(node: EtcdNode, op: RequestOp, outcome: TxnOutcome): Uint8Array {
+  const responses = new Responses(node, outcome)
+  responses.writeStep(op, outcome.results[0]!)
+  return responses.writer.finish()
+}
+
+class Responses {
+  readonly writer = new Writer()
+  readonly #outcome: TxnOutcome
+  /** The revision that the next step reports. Those before the first write report the one before the transaction. */
+  #current: number
+
+  constructor(node: EtcdNode, outcome: TxnOutcome) {
+    this.#outcome = outcome
+    this.#current = hasWritten(outcome.results) ? outcome.revision - 1 : outcome.revision
+    node.writeHeader(this.writer, outcome.revision)
+  }
+
+  /** Writes the fields of a TxnResponse after its header. */
+  writeBranch({ success, failure }: TxnRequest, { succeeded, results }: Branch): void {
+    const { writer } = this
+    const ops = succeeded ? success : failure
+    writer.optionalBool(2, succeeded)
+    results.forEach((result, i) => {
+      if (writes(result)) this.#current = this.#outcome.revision
+      const op = writer.begin(3)
+      const response = writer.begin(RESPONSE_FIELDS[result.type])
+      const header = writer.begin(1)
+      // As in etcd, the header of a nested transaction is empty.
+      if (result.type !== 'transaction') writer.optionalUint(3, this.#current)
+      writer.end(header)
+      this.writeStep(ops[i]!, result)
+      writer.end(response)
+      writer.end(op)
+    })
+  }
+
+  /** Writes the fields of a step's response after its header. */
+  writeStep(op: RequestOp, result: StepAnswer): void {
+    const { writer } = this
+    switch (result.type) {
+      case 'put':
+        if (result.previous !== undefined) writeKeyValue(writer, 2, result.previous)
+        return
+      case 'delete':
+        writer.optionalUint(2, result.deleted)
+        for (const entry of result.previous) writeKeyValue(writer, 3, entry)
+        return
+      case 'range': {
+        const range = op.request_range!
+        const { entries, more, count } = this.#outcome.past?.get(range) ?? presentRange(range, result)
+        for (const entry of entries) writeKeyValue(writer, 2, entry)
+        writer.optionalBool(3, more)
+        writer.optionalUint(4, count)
+        return
+      }
+      case 'transaction':
+        return this.writeBranch(op.request_txn!, result)
+    }
+  }
+}
+
+function presentRange(request: RangeRequest, { entries: given, rest }: ReadAnswer): FoundRange {
+  const plan = planOf(request)
+  const found = [...given] as readonly KeyEntry[]
+  const { entries, more } = arranged(plan, found)
+  const isCounted = plan.query.total || plan.query.countOnly
+  const count = isCounted ? (rest?.count ?? 0) : found.length
+  return { entries, more: more || rest?.more === true, count }
+}
+
+function writes(result: StepAnswer): boolean {
+  return result.type === 'put' || (result.type === 'delete' && result.deleted > 0)
+}
+
+function hasWritten(results: readonly StepAnswer[]): boolean {
+  return results.some((result) =>
+    result.type === 'transaction' ? hasWritten(result.results) : writes(result),
+  )
+}
