@@ -1,5 +1,6 @@
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
+import { lstat, readdir, rm } from 'node:fs/promises'
 import { createServer, type AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -23,6 +24,11 @@ const WAIT_MS = 500
 
 /** No round begins after this time, and a single call may take as long, in milliseconds. */
 const ENOUGH_MS = 1000
+
+const FOLDER_PREFIX = 'balsa-warm-up-'
+
+/** The folder of a warm-up is abandoned if it is older than this, in milliseconds. */
+const ABANDONED_MS = 3_600_000
 
 /** A node that is running, as far as a warm-up needs it. */
 interface Warmed {
@@ -56,9 +62,10 @@ async function run(start: Start, logger: Logger): Promise<boolean> {
   }
   process.once('exit', remove)
   try {
-    directory = mkdtempSync(join(tmpdir(), 'balsa-warm-up-'))
+    directory = mkdtempSync(join(tmpdir(), FOLDER_PREFIX))
     await callLeaderAndFollower(start, directory, began + ENOUGH_MS)
     remove()
+    await removeAbandoned()
     logger.debug({ milliseconds: Math.round(performance.now() - began) }, 'warmed up')
     return true
   } catch (error) {
@@ -67,6 +74,19 @@ async function run(start: Start, logger: Logger): Promise<boolean> {
     return false
   } finally {
     process.off('exit', remove)
+  }
+}
+
+/** Removes the folders of processes that were killed during their warm-up. */
+async function removeAbandoned(): Promise<void> {
+  const names = await readdir(tmpdir()).catch(() => [])
+  for (const name of names.filter((each) => each.startsWith(FOLDER_PREFIX))) {
+    const folder = join(tmpdir(), name)
+    try {
+      if ((await lstat(folder)).mtimeMs < Date.now() - ABANDONED_MS) await rm(folder, { recursive: true })
+    } catch {
+      // It is gone already, or belongs to another user.
+    }
   }
 }
 

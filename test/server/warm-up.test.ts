@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { readdir, writeFile } from 'node:fs/promises'
+import { mkdir, readdir, utimes, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Writable } from 'node:stream'
 import { describe, it } from 'node:test'
@@ -46,11 +46,14 @@ describe('the warm-up', () => {
     assert.match(log(), /the warm-up failed/)
   })
 
-  it('leaves nothing behind, and is done once in a process', async (t) => {
+  it('leaves nothing behind, also of killed processes, and is done once in a process', async (t) => {
     const temporary = temporaryFolder()
+    for (const name of ['balsa-warm-up-killed', 'balsa-warm-up-running', 'other'])
+      await mkdir(join(temporary, name, 'n1'), { recursive: true })
+    for (const name of ['balsa-warm-up-killed', 'other']) await utimes(join(temporary, name), 0, 0)
     const log = await startWarm(t, temporary)
     await until('it to be done', () => /"milliseconds":\d+,"msg":"warmed up"/.test(log()))
-    assert.deepEqual(await readdir(temporary), [])
+    assert.deepEqual((await readdir(temporary)).sort(), ['balsa-warm-up-running', 'other'])
     assert.doesNotMatch((await startWarm(t, temporary))(), /warm/)
   })
 })
