@@ -3,6 +3,7 @@ import {
   existsSync,
   mkdirSync,
   mkdtempSync,
+  readdirSync,
   readFileSync,
   rmSync,
   writeFileSync,
@@ -14,17 +15,18 @@ import { buildProblem, runNpm, setUp } from './setup.mjs'
 
 /**
  * Makes everything that the package `balsa` holds. npm asks for it before it packs this folder, whether for `npm pack` or for
- * somebody who installs from git, and also after each `npm ci`.
+ * somebody who installs from git, after each `npm ci`, and for `npx balsa` in a clone, which needs no declarations.
  *
  * @param {string} root the clone
  * @returns {Promise<boolean>} whether all is in place; if not, it has said why
  */
 export async function prepare(root) {
+  const types = process.env.npm_command !== 'exec'
   // Whatever is installed: a server may have deleted the packages that only build.
-  if (!buildProblem(root) && hasTypes(root)) return true
+  if (!buildProblem(root) && (!types || hasTypes(root))) return true
   const modules = join(root, 'node_modules')
   const onlyRuns = existsSync(modules) && !existsSync(join(modules, 'typescript'))
-  if (!(await setUp(root, { types: true }))) return false
+  if (!(await setUp(root, { types }))) return false
   return !onlyRuns || (await runNpm(['prune', '--omit=dev', '--no-audit', '--no-fund'], root)) === 0
 }
 
@@ -84,8 +86,8 @@ async function writeClient(root, place) {
   for (const name of ['index.cjs', 'index.d.ts', 'index.d.cts'])
     copyFileSync(join(dist, name), join(place, 'dist', name))
 
-  // The pages that the comments and messages name.
-  const types = readFileSync(join(dist, 'index.d.ts'), 'utf8') + readFileSync(join(dist, 'index.cjs'), 'utf8')
+  // Comments and messages name some of the pages, and these link to the others.
   mkdirSync(join(place, 'docs'))
-  for (const [page] of types.matchAll(/docs\/[a-z-]+\.md/g)) copyFileSync(join(root, page), join(place, page))
+  for (const page of readdirSync(join(root, 'docs')).filter((name) => name.endsWith('.md')))
+    copyFileSync(join(root, 'docs', page), join(place, 'docs', page))
 }

@@ -4,6 +4,7 @@ import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { dirname, join } from 'node:path'
 import { beforeEach, describe, it } from 'node:test'
 import { nodeProblem } from '../../scripts/bootstrap.mjs'
+import { prepare } from '../../scripts/lib/packages.mjs'
 import { buildProblem, hashOfSources, installProblem } from '../../scripts/lib/setup.mjs'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
@@ -99,6 +100,14 @@ describe('a clone', () => {
     })
 
     it('is up to date', () => assert.equal(buildProblem(root), undefined))
+
+    it('is enough for npx, without the declarations that take long to make', async (t) => {
+      const { npm_command: before = '' } = process.env
+      t.after(() => (process.env.npm_command = before))
+      process.env.npm_command = 'exec'
+      assert.equal(await prepare(root), true)
+      assert.deepEqual(readdirSync(join(root, 'dist')).sort(), ['.sources', 'deep'])
+    })
 
     it('notices what changes, comes and goes in the sources', () => {
       for (const path of [
