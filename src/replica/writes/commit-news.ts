@@ -25,8 +25,6 @@ export class CommitNews {
   /** The number of writes since the last pause. */
   #burst = 0
   #appliedAt = -Infinity
-  /** The last write came alone, through a follower. */
-  #isForwarded = false
   #isSoon = false
   #waiting: Timer | undefined
 
@@ -42,7 +40,6 @@ export class CommitNews {
    */
   wrote(isAlone: boolean, isForwarded: boolean): void {
     const hasPaused = isAlone && this.#parts.clock.now() - this.#appliedAt >= PAUSE_MS
-    this.#isForwarded = isForwarded && isAlone
     this.#burst = isForwarded || hasPaused ? 0 : this.#burst + 1
     this.#waiting?.cancel()
     this.#waiting = undefined
@@ -53,12 +50,11 @@ export class CommitNews {
     this.#appliedAt = this.#parts.clock.now()
   }
 
-  /** Has the followers told of the news, if there is any. Answers to the clients of this node leave first, if there may be some. */
+  /** Has the followers told of the news, if there is any. Not before the answers to the clients of this node have left. */
   tellSoon(): void {
     const { clock } = this.#parts
     if (this.#isSoon || !this.#parts.hasNews()) return
-    if (this.#isForwarded) this.#parts.tell()
-    else if (this.#burst < BURST_WRITES) {
+    if (this.#burst < BURST_WRITES) {
       this.#isSoon = true
       clock.soon(() => {
         this.#isSoon = false
