@@ -8,6 +8,9 @@ const UNITS: Readonly<Record<string, number>> = Object.freeze({
   n: 0.000_001,
 })
 
+/** A `grpc-timeout` has eight digits at most. */
+const LARGEST_COUNT = 99_999_999
+
 /** The largest delay of a timer, in milliseconds. */
 const FOREVER_MS = 2 ** 31 - 1
 
@@ -19,8 +22,11 @@ export function millisecondsOf(timeout: string): number | undefined {
 
 /** Encodes milliseconds as a `grpc-timeout`. */
 export function timeoutOf(milliseconds: number): string {
-  const whole = Math.max(0, Math.ceil(milliseconds))
-  return whole < 1e8 ? `${whole}m` : `${Math.ceil(whole / 1000)}S`
+  for (const unit of 'mSMH') {
+    const count = Math.max(0, Math.ceil(milliseconds / UNITS[unit]!))
+    if (count <= LARGEST_COUNT) return `${count}${unit}`
+  }
+  return `${LARGEST_COUNT}H`
 }
 
 /** Starts a timer for a deadline. Delays that are too large for a timer are shortened to its largest. */
