@@ -142,6 +142,8 @@ export class Http2Stream implements Sender {
   data(one: Uint8Array, other: Uint8Array): void {
     if (!this.#maySpeak) return
     const length = one.length + other.length
+    // Receivers count empty frames as a flood.
+    if (length === 0) return
     const sending = this.#sending
     const fits = length <= MAX_FRAME_BYTES && length <= this.#sendable && length <= sending.sendable
     if (fits && this.#queue.length === 0 && !sending.full) {

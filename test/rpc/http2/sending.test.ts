@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Flag, FrameType, MAX_FRAME_BYTES, Setting } from '../../../src/rpc/http2/frames.ts'
 import type { Http2Stream } from '../../../src/rpc/http2/stream.ts'
+import { MessageWriter } from '../../../src/rpc/message-framing.ts'
 import { Accepted, frame, GREETING, REQUEST, settings, turn, uint32 } from './support.ts'
 
 const WINDOW = 2 ** 20
@@ -63,6 +64,22 @@ describe('many small messages in one turn', () => {
         [1, 0, Buffer.concat([PREFIX, MESSAGE])],
         [1, Flag.EndStream, Buffer.concat([PREFIX, MESSAGE])],
       ],
+    )
+  })
+
+  it('get no frame for a part that is empty, which receivers count as a flood', async () => {
+    const accepted = new Accepted()
+    const opened = frame(FrameType.Headers, Flag.EndHeaders, 1, REQUEST)
+    const larger = frame(FrameType.Settings, 0, 0, settings([Setting.InitialWindowSize, WINDOW]))
+    accepted.receive(GREETING, larger, frame(FrameType.WindowUpdate, 0, 0, uint32(WINDOW)), opened)
+    // The empty part comes right after the one that has filled a write to the socket.
+    const parts = [...Array<Buffer>(5).fill(Buffer.alloc(16_000)), Buffer.alloc(0)]
+    new MessageWriter().write(accepted.streams[0]!.stream, parts)
+    await turn()
+    const data = accepted.socket.frames.filter(({ type }) => type === FrameType.Data)
+    assert.deepEqual(
+      data.map(({ payload }) => payload.length),
+      [16_005, 16_000, 16_000, 16_000, 16_000],
     )
   })
 
