@@ -1,3 +1,4 @@
+import { NO_BYTES } from '../wire/protobuf.ts'
 import type { Http2Stream } from './http2/stream.ts'
 
 /** Every message begins with a compression flag and its length in four bytes (gRPC over HTTP/2, "Requests"). */
@@ -5,8 +6,6 @@ export const PREFIX_BYTES = 5
 
 /** The first buffer for a message, in bytes. It grows as data arrives, because a sender can announce any length for free. */
 const FIRST_BYTES = 16 * 1024
-
-const NO_BYTES = new Uint8Array(0)
 
 /** A message to be sent: whole, or in parts, which saves copying them together. */
 export type Outgoing = Uint8Array | readonly Uint8Array[]

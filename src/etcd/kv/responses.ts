@@ -4,6 +4,7 @@ import type { StepAnswer } from '../../wire/transaction.ts'
 import type { KeyEntry } from '../../wire/types.ts'
 import { type RangeRequest, type RequestOp, type TxnRequest, writeKeyValue } from '../messages.ts'
 import type { EtcdNode } from '../node.ts'
+import { isCounted } from './range.ts'
 import { arranged, planOf } from './ranges.ts'
 
 /** The entries that a step of a transaction has read. */
@@ -19,10 +20,10 @@ interface Branch {
   readonly results: readonly StepAnswer[]
 }
 
-/** What a transaction has done. */
+/** The result of a transaction. */
 export interface TxnOutcome extends Branch {
   readonly revision: number
-  /** What was read of older revisions before the transaction. Default: nothing. */
+  /** The ranges of older revisions that were read before the transaction. Default: none. */
   readonly past?: ReadonlyMap<RangeRequest, FoundRange>
 }
 
@@ -103,8 +104,7 @@ function presentRange(request: RangeRequest, { entries: given, rest }: ReadAnswe
   const plan = planOf(request)
   const found = [...given] as readonly KeyEntry[]
   const { entries, more } = arranged(plan, found)
-  const isCounted = plan.query.total || plan.query.countOnly
-  const count = isCounted ? (rest?.count ?? 0) : found.length
+  const count = isCounted(plan) ? (rest?.count ?? 0) : found.length
   return { entries, more: more || rest?.more === true, count }
 }
 
