@@ -3,7 +3,6 @@ import {
   existsSync,
   mkdirSync,
   mkdtempSync,
-  readdirSync,
   readFileSync,
   rmSync,
   writeFileSync,
@@ -86,8 +85,8 @@ async function writeClient(root, place) {
   for (const name of ['index.cjs', 'index.d.ts', 'index.d.cts'])
     copyFileSync(join(dist, name), join(place, 'dist', name))
 
-  // Comments and messages name some of the pages, and these link to the others.
+  // Only the pages that the comments and messages name: with all, the package would be too large.
+  const types = readFileSync(join(dist, 'index.d.ts'), 'utf8') + readFileSync(join(dist, 'index.cjs'), 'utf8')
   mkdirSync(join(place, 'docs'))
-  for (const page of readdirSync(join(root, 'docs')).filter((name) => name.endsWith('.md')))
-    copyFileSync(join(root, 'docs', page), join(place, 'docs', page))
+  for (const [page] of types.matchAll(/docs\/[a-z-]+\.md/g)) copyFileSync(join(root, page), join(place, page))
 }
