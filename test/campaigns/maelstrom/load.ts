@@ -34,6 +34,16 @@ export class Load {
     this.#options = options
   }
 
+  /** Asks until one request is answered, without counting. Returns false if none is within so many milliseconds. */
+  async firstAnswer(milliseconds: number): Promise<boolean> {
+    const end = performance.now() + milliseconds
+    while (!this.#isAnswer(await this.#workload.ask(this.#free[0]!))) {
+      if (performance.now() >= end) return false
+      await new Promise((resolve) => setTimeout(resolve, 20))
+    }
+    return true
+  }
+
   /** Asks for so many milliseconds, and waits for the last answers. */
   async run(milliseconds: number): Promise<void> {
     const { dice, rate } = this.#options
@@ -62,10 +72,14 @@ export class Load {
     this.#underWay.add(work)
   }
 
+  #isAnswer(reply: Reply): boolean {
+    return reply !== undefined && (reply.type !== 'error' || this.#workload.answers.has(reply.code))
+  }
+
   #count(reply: Reply, milliseconds: number): void {
     const { tally } = this
     const isError = reply?.type === 'error'
-    if (reply !== undefined && (!isError || this.#workload.answers.has(reply.code))) {
+    if (this.#isAnswer(reply)) {
       tally.answered++
       if (isError) tally.mismatches++
       tally.latencies.push(milliseconds)

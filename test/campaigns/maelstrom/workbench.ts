@@ -82,6 +82,8 @@ export async function runWorkbench(options: WorkbenchOptions): Promise<Report> {
   const load = new Load(clients, workload, { dice, rate: options.rate })
   try {
     if (await initialize(ids, network, problems)) {
+      // A node answers its init before there is a leader. A short run could be over before the first election.
+      if (!(await load.firstAnswer(INIT_MS))) problems.push('the cluster answers no request')
       const stopNemesis = startNemesis(options, ids, network, partitions)
       await load.run(options.durationMs)
       stopNemesis()
