@@ -9,7 +9,7 @@ export interface Timer {
 
 /**
  * The clock for all code outside the core. It is passed in, so that a simulation can run the same code on a virtual
- * clock. It is monotonic and does not know the time of day.
+ * clock. It is monotonic.
  */
 export interface Clock {
   /** Milliseconds since some fixed moment. Never goes back. */
@@ -18,6 +18,8 @@ export interface Clock {
   after(milliseconds: number, run: () => void): Timer
   /** Calls `run` at the end of this turn of the event loop, when everything that has already arrived is handled. */
   soon(run: () => void): void
+  /** Replaces the machine's time of day in a simulation. Read it with the function `timeOfDay`. */
+  timeOfDay?(): number
 }
 
 /** The machine's clock. Its timers do not keep the process alive by themselves unless `keepAlive` is set. */
@@ -44,8 +46,8 @@ export function machineTime(): number {
 }
 
 /** Returns milliseconds since 1970. It can jump, so it only labels things and never times them. */
-export function timeOfDay(): number {
-  return Date.now()
+export function timeOfDay(clock?: Clock): number {
+  return clock?.timeOfDay?.() ?? Date.now()
 }
 
 /** Waits for `done`, but not longer than this time. Rejects if `done` does. */

@@ -1,6 +1,5 @@
+import { randomBytes } from 'node:crypto'
 import { posix } from 'node:path'
-import { pipeline, Readable, type Transform } from 'node:stream'
-import { constants, createGunzip, createGzip } from 'node:zlib'
 import { DamagedDataError } from '../errors.ts'
 import { damagedBackup } from '../storage/backup/format.ts'
 import type { RevisionRecord } from '../wire/revision-record.ts'
@@ -14,22 +13,31 @@ import {
   type Segment,
   type Span,
 } from './catalog.ts'
+import { type Compression, ZLIB } from './compression.ts'
 import { revisionsIn } from './overlaps.ts'
 import { decodeSegment, encodeSegment, type Records } from './segment.ts'
 import { MissingObjectError, type Content, type ObjectStore } from './stores/object-store.ts'
 
-const CHUNK_BYTES = 256 * 1024
-
 /** A reader that gets no further with this many listings takes a gap for real. */
 const LISTINGS = 4
+
+/** The parts that a simulation replaces. */
+export interface ArchiveOptions {
+  readonly compression?: Compression
+  readonly randomBytes?: (count: number) => Uint8Array
+}
 
 /** The archive of one cluster: a folder of bases and segments. Any number of readers and writers may use it at once. */
 export class Archive {
   readonly store: ObjectStore
   /** Empty if the store is the cluster's folder itself. */
   readonly folder: string
+  readonly #compression: Compression
+  readonly #randomBytes: (count: number) => Uint8Array
 
-  constructor(store: ObjectStore, folder: string) {
+  constructor(store: ObjectStore, folder: string, options: ArchiveOptions = {}) {
+    this.#compression = options.compression ?? ZLIB
+    this.#randomBytes = options.randomBytes ?? randomBytes
     this.store = store
     this.folder = folder
   }
@@ -45,18 +53,14 @@ export class Archive {
 
   /** Stores the bytes of a backup file as a base. */
   async writeBase({ revision, timeMs }: Pick<Base, 'revision' | 'timeMs'>, backup: Content): Promise<void> {
-    const compressed = through(backup, createGzip({ level: constants.Z_BEST_SPEED, chunkSize: CHUNK_BYTES }))
-    try {
-      await this.store.put(posix.join(this.folder, baseName(revision, timeMs)), compressed)
-    } finally {
-      compressed.destroy()
-    }
+    const name = baseName(revision, timeMs, this.#randomBytes(6))
+    await this.store.put(posix.join(this.folder, name), this.#compression.gzip(backup))
   }
 
   /** Reads a base as the bytes of a backup file. */
   async *readBase({ name }: Base): AsyncGenerator<Uint8Array> {
     try {
-      yield* through(this.store.get(name), createGunzip({ chunkSize: CHUNK_BYTES }))
+      yield* this.#compression.gunzip(this.store.get(name))
     } catch (error) {
       if (!String((error as NodeJS.ErrnoException).code).startsWith('Z_')) throw error
       throw damagedBackup(`${this.store.location}/${name}`, 'it cannot be decompressed', error)
@@ -66,8 +70,8 @@ export class Archive {
   /** Stores all records of a span, in order. Readers hold a compressed segment in memory: keep it to some MiB. */
   async writeSegment(span: Span & Pick<Segment, 'timeMs'>, records: Records): Promise<void> {
     await this.store.put(
-      posix.join(this.folder, segmentName(span, span.timeMs)),
-      encodeSegment(span, records),
+      posix.join(this.folder, segmentName(span, span.timeMs, this.#randomBytes(6))),
+      encodeSegment(span, records, this.#compression),
     )
   }
 
@@ -75,7 +79,12 @@ export class Archive {
   async *readSegment(segment: Segment): AsyncGenerator<RevisionRecord, undefined> {
     const pieces: Uint8Array[] = []
     for await (const piece of this.store.get(segment.name)) pieces.push(piece)
-    yield* decodeSegment(Buffer.concat(pieces), segment, `${this.store.location}/${segment.name}`)
+    yield* decodeSegment(
+      Buffer.concat(pieces),
+      segment,
+      `${this.store.location}/${segment.name}`,
+      this.#compression,
+    )
   }
 
   /**
@@ -141,9 +150,4 @@ async function* unlessDamaged(
   } catch (error) {
     if (!(error instanceof DamagedDataError)) throw error
   }
-}
-
-/** Errors reach whoever reads the result, so the callback has nothing to do. */
-function through(content: Content, transform: Transform): Transform {
-  return pipeline(Readable.from(content, { objectMode: false }), transform, () => {})
 }

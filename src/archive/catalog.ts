@@ -1,4 +1,3 @@
-import { randomBytes } from 'node:crypto'
 import type { StoredObject } from './stores/object-store.ts'
 
 /** A compressed backup. */
@@ -32,19 +31,19 @@ export interface Catalog {
 const BASE = /(?:^|\/)base-(\d{16})-(\d{13})-[\da-f]{12}\.gz$/
 const SEGMENT = /(?:^|\/)changes-(\d{16})-(\d{16})-(\d{13})-[\da-f]{12}\.seg$/
 
-/** Makes a new name for a base. */
-export function baseName(revision: number, timeMs: number): string {
-  return `base-${digits(revision, 16)}-${stamp(timeMs)}.gz`
+/** Makes a new name for a base, with six random bytes. */
+export function baseName(revision: number, timeMs: number, random: Uint8Array): string {
+  return `base-${digits(revision, 16)}-${stamp(timeMs, random)}.gz`
 }
 
-/** Makes a new name for a segment. */
-export function segmentName({ first, last }: Span, timeMs: number): string {
-  return `changes-${digits(first, 16)}-${digits(last, 16)}-${stamp(timeMs)}.seg`
+/** Makes a new name for a segment, with six random bytes. */
+export function segmentName({ first, last }: Span, timeMs: number, random: Uint8Array): string {
+  return `changes-${digits(first, 16)}-${digits(last, 16)}-${stamp(timeMs, random)}.seg`
 }
 
 /** No name is used twice, so a late deletion by a former leader cannot hit what its successor wrote. */
-function stamp(timeMs: number): string {
-  return `${digits(Math.ceil(timeMs), 13)}-${randomBytes(6).toString('hex')}`
+function stamp(timeMs: number, random: Uint8Array): string {
+  return `${digits(Math.ceil(timeMs), 13)}-${Buffer.from(random).toString('hex')}`
 }
 
 function digits(value: number, count: number): string {

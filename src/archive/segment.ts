@@ -1,9 +1,8 @@
 import { createHash } from 'node:crypto'
-import { promisify } from 'node:util'
-import { constants, deflateRaw, inflateRaw } from 'node:zlib'
 import { BrokenInvariantError, DamagedDataError, WrongDirectoryError } from '../errors.ts'
 import { revisionRecord, type RevisionRecord } from '../wire/revision-record.ts'
 import type { Span } from './catalog.ts'
+import { ZLIB } from './compression.ts'
 
 export type Records = Iterable<RevisionRecord> | AsyncIterable<RevisionRecord>
 
@@ -17,14 +16,16 @@ const BLOCK_BYTES = 128 * 1024
  * Encodes a segment: the lines `balsa changes 1` and `FIRST LAST`, deflated blocks of records, and the SHA-256 of all that. Each
  * block and each record comes after its length. The records must be in order, and each revision whole.
  */
-export async function* encodeSegment(span: Span, records: Records): AsyncGenerator<Uint8Array> {
+export async function* encodeSegment(
+  span: Span,
+  records: Records,
+  compression = ZLIB,
+): AsyncGenerator<Uint8Array> {
   const head = headOf(span)
   const hash = createHash('sha256').update(head)
   yield head
   for await (const block of blocksOf(span, records)) {
-    const bytes = framed(
-      await promisify(deflateRaw)(block, { level: constants.Z_BEST_SPEED, chunkSize: BLOCK_BYTES }),
-    )
+    const bytes = framed(await compression.deflate(block))
     hash.update(bytes)
     yield bytes
   }
@@ -61,6 +62,7 @@ export async function* decodeSegment(
   bytes: Buffer,
   span: Span,
   name: string,
+  compression = ZLIB,
 ): AsyncGenerator<RevisionRecord, undefined> {
   const format = Number(/^balsa changes (\d+)\n/.exec(bytes.toString('latin1', 0, 32))?.[1])
   if (format > FORMAT) {
@@ -80,7 +82,7 @@ export async function* decodeSegment(
   if (!head.equals(content.subarray(0, head.length)))
     throw damaged('it holds other revisions than its name says')
   for (const block of framesOf(content.subarray(head.length))) {
-    const records = await promisify(inflateRaw)(block, { chunkSize: 2 * BLOCK_BYTES })
+    const records = await compression.inflate(block)
     for (const frame of framesOf(records)) yield revisionRecord.decode(frame)
   }
 }

@@ -1,4 +1,4 @@
-import { BalsaClient, clusterOf } from '../client/client.ts'
+import { type BalsaClient, clusterOf } from '../client/client.ts'
 import type { Change, Entry } from '../client/results.ts'
 import type { Watch } from '../client/watch.ts'
 import type { Clock } from '../clock.ts'
@@ -11,7 +11,7 @@ import {
 } from '../wire/revision-record.ts'
 import type { KeyEntry } from '../wire/types.ts'
 import { inBatches } from './batches.ts'
-import type { Access, Head, Source } from './source.ts'
+import type { Head, Source } from './source.ts'
 
 /** Another Balsa cluster, read like any client does. So it may run an older release, and the right to read the prefix is enough. */
 export class BalsaSource implements Source {
@@ -19,9 +19,9 @@ export class BalsaSource implements Source {
   readonly #range: { readonly prefix: Uint8Array }
   readonly #clock: Clock
 
-  /** Throws InvalidArgumentError if the endpoints or this node's credentials are unusable. */
-  constructor(access: Access, prefix: Uint8Array, clock: Clock) {
-    this.#client = new BalsaClient(access)
+  /** Takes over the client, and closes it in the end. */
+  constructor(client: BalsaClient, prefix: Uint8Array, clock: Clock) {
+    this.#client = client
     this.#range = { prefix }
     this.#clock = clock
   }

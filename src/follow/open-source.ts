@@ -27,7 +27,8 @@ export async function openSource(
     return new EtcdSource({ ...access, endpoints: endpoints.map(etcdAddressOf) }, prefix, clock)
   }
   const { BalsaSource } = await import('./balsa-source.ts')
-  return new BalsaSource(access, prefix, clock)
+  const { BalsaClient } = await import('../client/client.ts')
+  return new BalsaSource(new BalsaClient(access), prefix, clock)
 }
 
 function etcdAddressOf(endpoint: string): string {

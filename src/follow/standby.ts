@@ -1,13 +1,11 @@
 import type { Logger } from 'pino'
-import type { Clock, Timer } from '../clock.ts'
-import type { NodeConfig } from '../config/config.ts'
+import { type Clock, timeOfDay, type Timer } from '../clock.ts'
 import { BalsaError } from '../errors.ts'
 import type { Replica } from '../replica/replica.ts'
 import { revisionOfNow } from '../storage/state/inherited-state.ts'
 import { type ErrorDetail, invalid, refusal } from '../wire/error-detail.ts'
 import type { FollowRequest, FollowResponse, FollowStatus } from '../wire/follow.ts'
 import type { Following } from '../wire/mirroring.ts'
-import { openSource } from './open-source.ts'
 import { Puller, recognise } from './puller.ts'
 import type { Head, Source } from './source.ts'
 
@@ -21,7 +19,7 @@ const RETRY_MS = 1000
 const MOST_HEADS = 4096
 
 interface StandbyParts {
-  readonly config: NodeConfig
+  readonly openSource: (source: string, prefix: Uint8Array) => Promise<Source>
   readonly replica: Replica
   readonly clusterId: Uint8Array
   readonly clock: Clock
@@ -89,7 +87,7 @@ export class Standby {
   }
 
   async #follow({ source, prefix }: FollowRequest): Promise<FollowResponse | ErrorDetail> {
-    const { replica, clusterId, config, clock, logger } = this.#parts
+    const { replica, clusterId, openSource, logger } = this.#parts
     // It would stand in the log, and in every status.
     if (source.includes('@')) return invalid(`an address has no user or password: ${CREDENTIALS}`)
     const { archive, following } = replica.machine.mirroring
@@ -101,7 +99,7 @@ export class Standby {
     let opened: Source | undefined
     let head: Head
     try {
-      opened = await openSource(source, following?.prefix ?? prefix, config, clock)
+      opened = await openSource(source, following?.prefix ?? prefix)
       head = await recognise(opened, replica.machine)
     } catch (error) {
       const message = `cannot follow ${source}: ${inWords(error)}`
@@ -124,8 +122,12 @@ export class Standby {
   }
 
   async #promote({ force }: FollowRequest): Promise<FollowResponse | ErrorDetail> {
-    const { replica, logger } = this.#parts
-    const result = await replica.store.mirror({ type: 'promote', firstRevision: revisionOfNow() ?? 0, force })
+    const { replica, clock, logger } = this.#parts
+    const result = await replica.store.mirror({
+      type: 'promote',
+      firstRevision: revisionOfNow(timeOfDay(clock)) ?? 0,
+      force,
+    })
     if ('code' in result) return result
     this.#endTurn()
     const response = {
@@ -180,8 +182,8 @@ export class Standby {
   }
 
   async #pull(turn: Turn, following: Following): Promise<void> {
-    const { config, clock } = this.#parts
-    const source = (turn.source = await openSource(following.source, following.prefix, config, clock))
+    const { openSource } = this.#parts
+    const source = (turn.source = await openSource(following.source, following.prefix))
     const advanced = (): void => void (turn.error = '')
     const heard = (revision: number, at: number): void => {
       turn.sourceRevision = revision

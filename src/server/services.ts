@@ -11,7 +11,7 @@ import type { Replica } from '../replica/replica.ts'
 import type { Server } from '../rpc/server.ts'
 import { backupHandler } from '../services/backup-service.ts'
 import { Callers } from '../services/callers.ts'
-import { type ClientHost, clusterOf, ExchangeService } from '../services/exchange-service.ts'
+import { type ClientHost, ExchangeService } from '../services/exchange-service.ts'
 import { statusHandler, statusReaders, transferAtLeader } from '../services/cluster-service.ts'
 import type { Forwarder } from '../services/forwarder.ts'
 import { KV_METHODS } from '../services/kv-methods.ts'
@@ -72,13 +72,12 @@ export function addServices(parts: ServicesParts): {
   const callers = new Callers(replica)
   const host: ClientHost = {
     id,
-    clusterId,
     store: replica.store,
     applied: replica.applied,
     clock: systemClock(),
     leader: () => replica.leaderHint(),
     members: () => replica.memberChanges.clientAddresses(),
-    ancestors: () => replica.ancestors,
+    cluster: () => replica.cluster,
     callers,
     dialLeader: forwarder.exchange.bind(forwarder),
   }
@@ -112,7 +111,7 @@ export function addServices(parts: ServicesParts): {
     watches: replica.watches,
     callers,
     limits: config,
-    cluster: () => clusterOf(host),
+    cluster: () => replica.cluster,
   })
   clients.answerStreams(
     new Map([

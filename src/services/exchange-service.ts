@@ -78,7 +78,6 @@ const KEEPALIVE = new Uint8Array(0)
 /** The node, as the streams of its clients see it. */
 export interface ClientHost {
   readonly id: NodeId
-  readonly clusterId: Uint8Array
   readonly store: Store
   readonly applied: Pick<AppliedLog, 'index' | 'whenReached'>
   readonly clock: Clock
@@ -86,20 +85,11 @@ export interface ClientHost {
   leader(): LeaderHint | undefined
   /** The addresses at which clients reach the members. */
   members(): readonly string[]
-  /** The ids of the clusters that this one continues, the newest first. */
-  ancestors(): readonly Uint8Array[]
+  cluster(): ClusterIds
   /** Finds out who the client is. */
   readonly callers: Pick<Callers, 'userOf' | 'hasToken'>
   /** Opens a stream to the leader, to pass a client's stream on. */
   dialLeader(leader: NodeId, client: Asking, listener: MessageListener): MessageStream
-}
-
-/** The most ancestors that are sent to a client. A cluster may be restored every night. */
-const MOST_ANCESTORS = 64
-
-/** The cluster of a node, as clients are told. */
-export function clusterOf(host: Pick<ClientHost, 'ancestors' | 'clusterId'>): ClusterIds {
-  return { clusterId: host.clusterId, ancestors: host.ancestors().slice(0, MOST_ANCESTORS) }
 }
 
 type BodyOf<Type extends ClientRequestBody['type']> = Extract<ClientRequestBody, { readonly type: Type }>
@@ -247,7 +237,7 @@ class ClientStream implements IncomingListener, Reply {
       )
       return
     }
-    if (hello.clusterId.length > 0 && Buffer.compare(hello.clusterId, host.clusterId) !== 0) {
+    if (hello.clusterId.length > 0 && Buffer.compare(hello.clusterId, host.cluster().clusterId) !== 0) {
       this.#refuse('this node belongs to another cluster than the one the client knows: check the endpoints')
       return
     }
@@ -270,7 +260,7 @@ class ClientStream implements IncomingListener, Reply {
   #greet(): void {
     const host = this.#host
     const [nodeId, leader, members] = [host.id, host.leader(), host.members()]
-    this.#send(encodeServerHello({ protocol: this.#protocol, ...clusterOf(host), nodeId, leader, members }))
+    this.#send(encodeServerHello({ protocol: this.#protocol, ...host.cluster(), nodeId, leader, members }))
   }
 
   #refuse(details: string): void {

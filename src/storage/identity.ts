@@ -101,19 +101,23 @@ export function newIdentity(
 }
 
 /**
- * The identity with which a node goes on alone, as a new cluster. Its cluster id is random, so old members and the new cluster
+ * The identity with which a node goes on alone, as a new cluster. Its cluster id must be random, so old members and the new cluster
  * refuse each other.
  */
-export function identityAlone({ formatVersion, clusterName, nodeId }: Identity): Identity {
+export function identityAlone(
+  { formatVersion, clusterName, nodeId }: Identity,
+  clusterId: Uint8Array,
+  incarnation: number,
+): Identity {
   return Object.freeze({
     formatVersion,
     clusterName,
     nodeId,
-    clusterId: randomBytes(16),
+    clusterId,
     members: Object.freeze([nodeId]),
     joined: undefined,
     alone: true,
-    incarnation: drawIncarnation(),
+    incarnation,
   })
 }
 

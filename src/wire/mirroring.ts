@@ -30,6 +30,12 @@ export interface ArchiveSettings {
   readonly keepMs: number
 }
 
+/** Names the folder of a new archive. The random part keeps apart clusters that were founded under the same name. */
+export function newArchiveFolder(clusterName: string, nowMs: number, random: Uint8Array): string {
+  const day = new Date(nowMs).toISOString().slice(0, 10)
+  return `${clusterName.replace(/[^\w-]/g, '_').slice(0, 64)}-${day}-${Buffer.from(random).toString('hex')}`
+}
+
 /** The cluster that a standby follows. */
 export interface FollowSettings {
   /** Its endpoints, separated by commas. */

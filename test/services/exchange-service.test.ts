@@ -39,10 +39,10 @@ class Client implements IncomingStream {
 describe('the service of Exchange streams', () => {
   const clusterId = Buffer.from('cluster')
   const host = {
-    ...{ id: 'n1', clusterId, store: {} as Store, applied: new TestLog(), clock: systemClock() },
+    ...{ id: 'n1', store: {} as Store, applied: new TestLog(), clock: systemClock() },
     leader: () => undefined,
     members: () => [],
-    ancestors: () => [],
+    cluster: () => ({ clusterId, ancestors: [] }),
     callers: { userOf: () => undefined, hasToken: () => false },
     dialLeader: () => assert.fail('nobody leads'),
   }
@@ -59,15 +59,15 @@ describe('the service of Exchange streams', () => {
     assert.deepEqual([reader.did, idler.did], [['send', 'end'], ['abort']])
   })
 
-  it('names the clusters that its own one continues, the newest of them', () => {
-    const ancestors = Array.from({ length: 100 }, (_, i) => Buffer.from([i]))
+  it('names the clusters that its own one continues', () => {
+    const ancestors = Array.from({ length: 3 }, (_, i) => Buffer.from([i]))
     const client = new Client()
-    new ExchangeService({ ...host, ancestors: () => ancestors }).handle(client)
+    new ExchangeService({ ...host, cluster: () => ({ clusterId, ancestors }) }).handle(client)
     client.listener.message(hello)
     const named = decodeServerFrame(client.frames[0]!).hello!.ancestors
     assert.deepEqual(
       named.map((id) => Buffer.from(id)),
-      ancestors.slice(0, 64),
+      ancestors,
     )
   })
 

@@ -57,10 +57,10 @@ async function node(
   const leader = { id: 'n1', clientAddress: '', term: 1 }
   const forwarder = new Forwarder({ others: peers }, {})
   const service = new ExchangeService({
-    ...{ id, clusterId: CLUSTER, store, applied, clock: systemClock() },
+    ...{ id, store, applied, clock: systemClock() },
     leader: () => leader,
     members: () => [],
-    ancestors: () => [],
+    cluster: () => ({ clusterId: CLUSTER, ancestors: [] }),
     callers: { userOf: () => undefined, hasToken: () => false },
     dialLeader: (to, client, listener) => forwarder.exchange(to, client, listener),
   })

@@ -8,7 +8,8 @@ import type { ArchiveSettings, Mirroring } from '../../wire/mirroring.ts'
 import type { RevisionRecord } from '../../wire/revision-record.ts'
 import { Archive } from '../archive.ts'
 import { type Catalog, spansOf } from '../catalog.ts'
-import { openStore } from '../stores/open.ts'
+import type { Compression } from '../compression.ts'
+import type { openStore } from '../stores/open.ts'
 import { isBaseDue, mergeSegments, prune } from '../upkeep.ts'
 import { type BaseAuthor, storeBase } from './base.ts'
 import { Feed, type FeedPosition } from './feed.ts'
@@ -30,10 +31,12 @@ const FLUSH_MS = 3000
 const REMINDER_MS = 10 * 60_000
 
 export interface ArchiverParts {
-  readonly replica: Pick<Replica, 'machine' | 'snapshot'>
+  readonly replica: Pick<Replica, 'machine' | 'randomBytes' | 'snapshot' | 'store'>
   readonly author: BaseAuthor
   readonly clock: Clock
   readonly logger: Logger
+  readonly openStore: typeof openStore
+  readonly compression: Compression
 }
 
 /**
@@ -55,7 +58,7 @@ export class Archiver {
   /** The end of the changes at the target; undefined until it has answered. */
   #position: FeedPosition | undefined
   /** The time of day at which nothing was waiting, or at which this began. */
-  #caughtUpAt = timeOfDay()
+  #caughtUpAt: number
   /** Set while no base is known to lead to the newest changes: the last revision that can be restored, and since when. */
   #broken: { readonly revision: number; readonly sinceMs: number } | undefined
   /** The changes up to this revision were passed over, so only a base can lead there. */
@@ -73,6 +76,7 @@ export class Archiver {
     this.#settings = settings
     this.#journal = journal
     this.#parts = parts
+    this.#caughtUpAt = this.#now
     const { lagMs } = settings
     const ended = (): void => this.#logHealth()
     // Half of the lag is left for the upload.
@@ -81,6 +85,10 @@ export class Archiver {
     this.#watchdog = new Routine(parts.clock, this.#upkeepMs, async () => {}, ended)
     void this.#changes.run()
     void this.#watchdog.run()
+  }
+
+  get #now(): number {
+    return timeOfDay(this.#parts.clock)
   }
 
   get #upkeepMs(): number {
@@ -96,7 +104,7 @@ export class Archiver {
     const sinceMs = Math.min(this.#broken?.sinceMs ?? Infinity, this.#waitingSinceMs)
     return {
       revision: this.#broken?.revision ?? this.neededRevision,
-      behindMs: sinceMs === Infinity ? 0 : Math.max(1, timeOfDay() - sinceMs),
+      behindMs: sinceMs === Infinity ? 0 : Math.max(1, this.#now - sinceMs),
       baseAtMs: this.#baseAtMs,
       error: this.#changes.error || this.#upkeep.error,
       warning: this.#warning,
@@ -139,10 +147,14 @@ export class Archiver {
 
   async #writeChanges(): Promise<void> {
     const { location, folder } = this.#settings
-    this.#archive ??= new Archive(await openStore(location, { signal: this.#stopped.signal }), folder)
+    const { compression, openStore, replica } = this.#parts
+    this.#archive ??= new Archive(await openStore(location, { signal: this.#stopped.signal }), folder, {
+      compression,
+      randomBytes: replica.randomBytes,
+    })
     if (this.#isCopying) return
     if (this.#position === undefined) this.#resume(await this.#archive.catalog())
-    const beganAt = timeOfDay()
+    const beganAt = this.#now
     const { revision, lineage } = this.#parts.replica.machine
     // Only a base leads across the promotion of a standby.
     const promotion = lineage.ancestors.find(({ firstRevision }) => firstRevision > this.neededRevision)
@@ -195,7 +207,7 @@ export class Archiver {
     const last = pieces.at(-1)?.at(-1)?.revision
     if (last === undefined) return
     await archive.writeSegment(
-      { first, last, timeMs: timeOfDay() },
+      { first, last, timeMs: this.#now },
       feed.isWithinRevision ? this.#completed(pieces.flat(), feed, last) : pieces.flat(),
     )
     this.#position = feed.position
@@ -233,17 +245,17 @@ export class Archiver {
     const catalog = await this.#look(archive)
     const losses = this.#losses
     if (this.#isCopying) return
-    if (this.#broken !== undefined || losses > 0 || isBaseDue(catalog, timeOfDay(), keepMs)) {
+    if (this.#broken !== undefined || losses > 0 || isBaseDue(catalog, this.#now, keepMs)) {
       const snapshot = await replica.snapshot(0)
       // A copy may have begun meanwhile.
       if (isCopying(decodeMeta(snapshot.meta.encoded).mirroring)) return await snapshot.close()
-      await storeBase(archive, snapshot, author, this.#stopped.signal)
+      await storeBase(archive, snapshot, author, this.#now, this.#stopped.signal)
       this.#losses -= losses
       logger.info({ revision: snapshot.meta.revision }, 'the archive has a new base')
       await this.#look(archive)
     }
     try {
-      await mergeSegments(archive, timeOfDay())
+      await mergeSegments(archive, this.#now)
     } catch (error) {
       // No restore gets past a damaged segment, so later moments need a base of their own.
       if (error instanceof DamagedDataError && error.message !== this.#damage) {
@@ -253,7 +265,7 @@ export class Archiver {
       }
       throw error
     } finally {
-      await prune(archive, timeOfDay(), keepMs)
+      await prune(archive, this.#now, keepMs)
     }
   }
 
@@ -272,7 +284,7 @@ export class Archiver {
     const reach = spans.at(-1)?.last ?? -1
     if (reach < 0 && this.#baseAtMs > 0)
       logger.error('the archive was emptied, or its folder is not mounted: it begins again with a new base')
-    const sinceMs = this.#broken?.sinceMs ?? timeOfDay()
+    const sinceMs = this.#broken?.sinceMs ?? this.#now
     this.#broken = reach >= written ? undefined : { revision: Math.max(0, reach), sinceMs }
     this.#baseAtMs = catalog.bases.at(-1)?.timeMs ?? 0
     const gap = spans

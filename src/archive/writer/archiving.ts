@@ -5,8 +5,9 @@ import type { ArchiveStatus, SetArchiveRequest } from '../../wire/archive.ts'
 import { type ErrorDetail, invalid, refusalFor } from '../../wire/error-detail.ts'
 import type { ArchiveSettings } from '../../wire/mirroring.ts'
 import type { Archiver, ArchiverParts } from './archiver.ts'
-import { JournalFile, type JournalPage } from './journal-file.ts'
+import { JournalFile, type JournalPage, type JournalStore } from './journal-file.ts'
 import { Journal } from './journal.ts'
+import type * as Runtime from './runtime.ts'
 
 const DAY_MS = 86_400_000
 const DEFAULTS = Object.freeze({ lagMs: 5000, keepMs: 30 * DAY_MS })
@@ -17,15 +18,20 @@ const NO_PROGRESS = Object.freeze({ revision: 0, behindMs: 0, baseAtMs: 0, error
 const COMPACTION_MS = 4000
 const LOOK_MS = 50
 
-export interface ArchivingParts extends ArchiverParts {
+export interface ArchivingParts extends Pick<ArchiverParts, 'author' | 'clock' | 'logger'> {
   readonly replica: Replica
   readonly dataDir: string
+  /** Default: files in `dataDir`. */
+  readonly journal?: JournalStore
+  /** Default: imports the code. */
+  readonly load?: () => Promise<typeof Runtime>
 }
 
 /** A node's part in the archive. While one is on, the node keeps a journal, and runs an archiver whenever it leads. */
 export class Archiving {
   readonly #parts: ArchivingParts
-  readonly #file: JournalFile
+  readonly #file: JournalStore
+  readonly #load: () => Promise<typeof Runtime>
   #replayEnd = 0
   #journal: Journal | undefined
   /** The setting for which this node has to write now. */
@@ -36,9 +42,12 @@ export class Archiving {
 
   constructor(parts: ArchivingParts) {
     this.#parts = parts
-    this.#file = new JournalFile(parts.dataDir, (err) =>
-      parts.logger.warn({ err }, 'cannot save the journal of the archive'),
-    )
+    this.#load = parts.load ?? (() => import('./runtime.ts'))
+    this.#file =
+      parts.journal ??
+      new JournalFile(parts.dataDir, (err) =>
+        parts.logger.warn({ err }, 'cannot save the journal of the archive'),
+      )
   }
 
   /** Must be called before the replica applies anything. */
@@ -113,8 +122,12 @@ export class Archiving {
     const lagMs = request.lagMs || (current ?? DEFAULTS).lagMs
     const keepMs = request.keepMs || (current ?? DEFAULTS).keepMs
     if (lagMs < 100 || lagMs > DAY_MS) return invalid('the lag of an archive must be from 100 ms to one day')
-    const { tryTarget } = await import('./target.ts')
-    const archive = { ...(await tryTarget(request.location, current, this.#parts)), lagMs, keepMs }
+    const runtime = await this.#load()
+    const archive = {
+      ...(await runtime.tryTarget(request.location, current, { ...this.#parts, ...runtime })),
+      lagMs,
+      keepMs,
+    }
     return this.#propose(archive, { ...archive, ...NO_PROGRESS })
   }
 
@@ -145,12 +158,12 @@ export class Archiving {
   }
 
   #openJournal(pages?: readonly JournalPage[]): void {
-    const { replica } = this.#parts
+    const { clock, replica } = this.#parts
     const leads = (term: number): boolean => replica.status.role === 'leader' && replica.status.term === term
     const save = (page: JournalPage): void => this.#file.append(page)
     this.#journal = new Journal(
       replica.machine,
-      { now: timeOfDay, replayEnd: this.#replayEnd, leads, save },
+      { now: () => timeOfDay(clock), replayEnd: this.#replayEnd, leads, save },
       pages,
     )
   }
@@ -166,9 +179,10 @@ export class Archiving {
     this.#archiver = undefined
     this.#failure = ''
     if (duty === undefined) return
-    import('./archiver.ts')
-      .then(({ Archiver }) => {
-        if (this.#duty === duty) this.#archiver ??= new Archiver(duty, this.#journal!, this.#parts)
+    this.#load()
+      .then((runtime) => {
+        if (this.#duty === duty)
+          this.#archiver ??= new runtime.Archiver(duty, this.#journal!, { ...this.#parts, ...runtime })
       })
       .catch((err: unknown) => {
         this.#failure = String(err)

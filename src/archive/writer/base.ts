@@ -1,7 +1,4 @@
-import { once } from 'node:events'
-import { PassThrough } from 'node:stream'
-import { timeOfDay } from '../../clock.ts'
-import { writeBackup } from '../../storage/backup/content.ts'
+import { encodeBackup } from '../../storage/backup/content.ts'
 import type { StateSnapshot } from '../../storage/snapshot/snapshot.ts'
 import type { BackupHead } from '../../wire/cluster.ts'
 import type { Archive } from '../archive.ts'
@@ -14,35 +11,23 @@ export async function storeBase(
   archive: Archive,
   snapshot: StateSnapshot,
   author: BaseAuthor,
+  timeMs: number,
   stopped: AbortSignal,
 ): Promise<void> {
   const { revision, encoded } = snapshot.meta
-  const timeMs = timeOfDay()
-  const ended = new AbortController()
-  // Its errors reach `writeBase`, which reads it.
-  const pipe = new PassThrough().on('error', () => {})
-  async function* chunks(): AsyncGenerator<Uint8Array> {
+  async function* chunksOf(): AsyncGenerator<Uint8Array, void> {
     for await (const { bytes } of snapshot.chunks()) {
       stopped.throwIfAborted()
       yield bytes
     }
   }
-  const read = writeBackup({
-    head: { ...author, meta: encoded, estimatedBytes: 0 },
-    chunks: chunks(),
-    createdAt: new Date(timeMs),
-    async write(bytes) {
-      if (!pipe.write(bytes)) await once(pipe, 'drain', { signal: ended.signal })
-    },
-  }).then(
-    () => pipe.end(),
-    (error: Error) => pipe.destroy(error),
-  )
+  const chunks = chunksOf()
+  const head = { ...author, meta: encoded, estimatedBytes: 0 }
   try {
-    await archive.writeBase({ revision, timeMs }, pipe)
+    await archive.writeBase({ revision, timeMs }, encodeBackup({ head, chunks, createdAt: new Date(timeMs) }))
   } finally {
-    ended.abort()
-    await read
+    // A failed upload may have left the snapshot's iterator open.
+    await chunks.return()
     await snapshot.close()
   }
 }

@@ -62,6 +62,9 @@ const HEAD_BYTES = 8
 /** A file of this many bytes replaces the older one. */
 const FILE_BYTES = 4 * 1024 * 1024
 
+/** The place where a journal is kept over a restart. */
+export type JournalStore = Pick<JournalFile, 'append' | 'read' | 'remove' | 'written'>
+
 /** Keeps the journal over a restart, in two files of the data directory. They are not synced, because a loss only costs a base. */
 export class JournalFile {
   readonly #newer: string

@@ -1,12 +1,9 @@
-import { randomBytes } from 'node:crypto'
 import { isAbsolute, resolve, sep } from 'node:path'
-import { buffer } from 'node:stream/consumers'
-import { atMost, type Clock, timeOfDay } from '../../clock.ts'
+import { atMost, timeOfDay } from '../../clock.ts'
 import { InvalidArgumentError, UnavailableError } from '../../errors.ts'
-import type { ArchiveSettings } from '../../wire/mirroring.ts'
+import { type ArchiveSettings, newArchiveFolder } from '../../wire/mirroring.ts'
 import type { ObjectStore } from '../stores/object-store.ts'
-import { openStore } from '../stores/open.ts'
-import type { BaseAuthor } from './base.ts'
+import type { ArchiverParts } from './archiver.ts'
 
 /** The time that a new target has to answer, in milliseconds. */
 const TRIAL_MS = 15_000
@@ -15,11 +12,7 @@ const TRIAL_MS = 15_000
 export async function tryTarget(
   target: string,
   current: ArchiveSettings | undefined,
-  {
-    author,
-    clock,
-    dataDir,
-  }: { readonly author: BaseAuthor; readonly clock: Clock; readonly dataDir: string },
+  { author, clock, dataDir, openStore, replica }: ArchiverParts & { readonly dataDir: string },
 ): Promise<Pick<ArchiveSettings, 'folder' | 'location'>> {
   const ended = new AbortController()
   const store = await openStore(target, { signal: ended.signal })
@@ -38,13 +31,18 @@ export async function tryTarget(
   let problem: Error | undefined = new UnavailableError(
     `${location} did not answer within ${TRIAL_MS / 1000} s.`,
   )
-  const tried = probe(store).then(
+  const tried = probe(store, replica.randomBytes(8)).then(
     () => void (problem = undefined),
     (error: Error) => void (problem = error),
   )
   await atMost(clock, TRIAL_MS, tried)
   ended.abort()
-  if (problem === undefined) return { location, folder: current?.folder ?? newFolder(author.clusterName) }
+  if (problem === undefined)
+    return {
+      location,
+      folder:
+        current?.folder ?? newArchiveFolder(author.clusterName, timeOfDay(clock), replica.randomBytes(4)),
+    }
   // A refusal by the target must not look as if the cluster had refused the user.
   const Refusal = problem instanceof UnavailableError ? UnavailableError : InvalidArgumentError
   throw new Refusal(
@@ -52,21 +50,16 @@ export async function tryTarget(
   )
 }
 
-async function probe(store: ObjectStore): Promise<void> {
-  const content = randomBytes(8)
-  const name = `probe-${content.toString('hex')}`
+async function probe(store: ObjectStore, content: Uint8Array): Promise<void> {
+  const name = `probe-${Buffer.from(content).toString('hex')}`
   await store.put(name, [content])
   try {
     const isListed = (await store.list('')).some((object) => object.name === name)
-    if (!isListed || !content.equals(await buffer(store.get(name))))
+    const pieces: Uint8Array[] = []
+    if (isListed) for await (const piece of store.get(name)) pieces.push(piece)
+    if (!Buffer.concat(pieces).equals(content))
       throw new InvalidArgumentError(`${store.location} does not give back what was written to it.`)
   } finally {
     await store.delete(name)
   }
-}
-
-/** The random part keeps apart clusters that were founded under the same name. */
-function newFolder(clusterName: string): string {
-  const day = new Date(timeOfDay()).toISOString().slice(0, 10)
-  return `${clusterName.replace(/[^\w-]/g, '_').slice(0, 64)}-${day}-${randomBytes(4).toString('hex')}`
 }

@@ -32,6 +32,22 @@ export interface BackupWriting {
  * intact. Throws SnapshotError if the data contradicts its own description, and the errors of `write` and `chunks`.
  */
 export async function writeBackup(writing: BackupWriting): Promise<BackupSummary> {
+  const pieces: AsyncIterator<Uint8Array, BackupSummary> = encodeBackup(writing)
+  try {
+    for (;;) {
+      const piece = await pieces.next()
+      if (piece.done) return piece.value
+      await writing.write(piece.value)
+    }
+  } finally {
+    await pieces.return?.()
+  }
+}
+
+/** Like `writeBackup`, for a consumer that pulls the bytes. */
+export async function* encodeBackup(
+  writing: Omit<BackupWriting, 'write'>,
+): AsyncGenerator<Uint8Array, BackupSummary> {
   const { head: given, chunks, createdAt } = writing
   const meta = decodeSnapshotMeta(given.meta)
   const head: BackupFileHead = {
@@ -47,15 +63,15 @@ export async function writeBackup(writing: BackupWriting): Promise<BackupSummary
   }
   const encoder = new BackupEncoder()
   const builder = new StateBuilder(meta, writing.destination ?? nowhere())
-  await writing.write(encoder.begin(head))
+  yield encoder.begin(head)
   for await (const chunk of chunks) {
     await builder.add(chunk)
-    await writing.write(encoder.chunk(chunk))
+    yield encoder.chunk(chunk)
     writing.progress?.(builder.cursor!.bytes, builder.keys)
   }
   await builder.finish()
   const tally = tallyOf(builder)
-  await writing.write(encoder.end(tally))
+  yield encoder.end(tally)
   return { head, meta, tally }
 }
 

@@ -1,6 +1,6 @@
 import { cp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Clock } from '../../clock.ts'
+import { type Clock, timeOfDay } from '../../clock.ts'
 import { ConfigurationError, WrongDirectoryError } from '../../errors.ts'
 import type { Rights } from '../../kv/rights.ts'
 import type { LogPosition, NodeId } from '../../raft/types.ts'
@@ -64,6 +64,9 @@ export interface NewCluster {
   readonly began?: (directory: string) => void
   /** Stops the restore between two steps. It does not stop `source`. */
   readonly signal?: AbortSignal | undefined
+  /** For a simulation, which restores one node at a time, from a backup of the current format. */
+  readonly openDisk?: (directory: string) => Promise<Disk>
+  readonly drawIncarnation?: () => number
 }
 
 /**
@@ -92,7 +95,7 @@ export async function restoreBackup(restoring: Restoring): Promise<Restored> {
       assertPossible(restoring.firstRevision, (changes ?? head).revision)
   }
   const summary = await closing(store, () => readBackup(source, { name, destination, begun }))
-  if (isOld) await convertInPlace(first, clock)
+  if (isOld) await convertInPlace(await NodeDisk.open(first.path), clock)
   if (changes !== undefined) {
     const state = new LevelStateStore({ disk: first, name: FIRST_STATE, clock, createIfMissing: false })
     await state.open()
@@ -131,11 +134,15 @@ export async function restoreEtcdSnapshot(restoring: EtcdRestoring): Promise<num
 }
 
 /** The directories of `NewCluster.nodes`. The state is built in the first. */
-type Disks = [NodeDisk, ...NodeDisk[]]
+type Disks = [Disk, ...Disk[]]
 
-async function beginNodes({ nodes, began }: NewCluster): Promise<Disks> {
-  const disks: NodeDisk[] = []
-  for (const { directory } of nodes) disks.push(await emptyDisk(directory))
+async function beginNodes({
+  nodes,
+  began,
+  openDisk = (path) => NodeDisk.open(path),
+}: NewCluster): Promise<Disks> {
+  const disks: Disk[] = []
+  for (const { directory } of nodes) disks.push(await emptyDisk(await openDisk(directory)))
   for (const disk of disks) {
     began?.(disk.path)
     await writeUnfinished(disk)
@@ -143,14 +150,15 @@ async function beginNodes({ nodes, began }: NewCluster): Promise<Disks> {
   return disks as Disks
 }
 
-function inherit(cluster: NewCluster, disk: NodeDisk, clusterId: Uint8Array): Promise<Beginning> {
+function inherit(cluster: NewCluster, disk: Disk, clusterId: Uint8Array): Promise<Beginning> {
   const { nodes, members, clock } = cluster
-  const { firstRevision = nodes.length === members.length ? revisionOfNow() : undefined } = cluster
+  const { firstRevision = nodes.length === members.length ? revisionOfNow(timeOfDay(clock)) : undefined } =
+    cluster
   return inheritState(disk, FIRST_STATE, clock, { clusterId, firstRevision })
 }
 
 async function finishNodes(
-  { nodes, members, signal }: NewCluster,
+  { nodes, members, signal, drawIncarnation: draw = drawIncarnation }: NewCluster,
   disks: Disks,
   clusterName: string,
   boundary: LogPosition,
@@ -163,7 +171,7 @@ async function finishNodes(
   for (const disk of disks) await makeLog(disk, boundary)
   signal?.throwIfAborted()
   for (const [i, { id }] of nodes.entries()) {
-    await writeIdentity(disks[i]!, newIdentity({ nodeId: id, clusterName, members }, drawIncarnation()))
+    await writeIdentity(disks[i]!, newIdentity({ nodeId: id, clusterName, members }, draw()))
   }
 }
 
@@ -195,8 +203,7 @@ export async function discardRestored(directory: string): Promise<void> {
   }
 }
 
-async function emptyDisk(directory: string): Promise<NodeDisk> {
-  const disk = await NodeDisk.open(directory)
+async function emptyDisk(disk: Disk): Promise<Disk> {
   const found = (await disk.list()).find((name) => name !== LOST_AND_FOUND)
   if (found === undefined) return disk
   throw new WrongDirectoryError(
@@ -232,7 +239,7 @@ async function closing<T>(store: LevelStateStore, work: () => Promise<T>): Promi
   }
 }
 
-async function duplicateState(from: NodeDisk, to: NodeDisk): Promise<void> {
+async function duplicateState(from: Disk, to: Disk): Promise<void> {
   const target = join(to.path, FIRST_STATE)
   try {
     await cp(join(from.path, FIRST_STATE), target, { recursive: true })

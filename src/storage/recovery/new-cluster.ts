@@ -1,7 +1,8 @@
-import type { Clock } from '../../clock.ts'
+import { randomBytes as randomBytesOfSystem } from 'node:crypto'
+import { type Clock, timeOfDay } from '../../clock.ts'
 import { WrongDirectoryError } from '../../errors.ts'
 import {
-  drawIncarnation,
+  drawIncarnation as drawIncarnationOfSystem,
   identityAlone,
   writeFormerIdentity,
   writeIdentity,
@@ -14,6 +15,12 @@ import { StartsFile } from '../starts-file.ts'
 import { copyState, type CopyingDisk } from './copying.ts'
 import { unusedStateName } from '../state/state-directories.ts'
 import type { WholeLog } from './rebuild.ts'
+
+/** The sources of randomness that a simulation replaces. */
+export interface Randomness {
+  readonly drawIncarnation?: () => number
+  readonly randomBytes?: (count: number) => Uint8Array
+}
 
 /**
  * Makes a new cluster of one surviving data directory, for the case that a majority of the old cluster is lost for ever.
@@ -33,6 +40,7 @@ export async function makeNewCluster(
   disk: CopyingDisk,
   clock: Clock,
   { identity, log }: { readonly identity: Identity; readonly log: WholeLog },
+  { drawIncarnation = drawIncarnationOfSystem, randomBytes = randomBytesOfSystem }: Randomness = {},
 ): Promise<number> {
   if (log.recovered.last.index === 0) {
     throw new WrongDirectoryError(
@@ -45,7 +53,10 @@ export async function makeNewCluster(
     const { store } = await copyState(disk, clock, log, name)
     await store.close()
     const { clusterId } = identity
-    beginning = await inheritState(disk, name, clock, { clusterId, firstRevision: revisionOfNow() })
+    beginning = await inheritState(disk, name, clock, {
+      clusterId,
+      firstRevision: revisionOfNow(timeOfDay(clock)),
+    })
   } catch (error) {
     // If this fails, too, the next start removes it.
     await disk.removeDatabase(name).catch(() => {})
@@ -58,6 +69,6 @@ export async function makeNewCluster(
   await (await PeersFile.create(disk)).close()
   await (await StartsFile.open(disk, drawIncarnation)).forgetPeers()
   await clearVerdict(disk)
-  await writeIdentity(disk, identityAlone(identity))
+  await writeIdentity(disk, identityAlone(identity, randomBytes(16), drawIncarnation()))
   return revision
 }

@@ -16,7 +16,7 @@ import { loadReplica, type LoadedReplica } from '../../../src/replica/loading.ts
 import { Replica } from '../../../src/replica/replica.ts'
 import type { IncomingStream } from '../../../src/rpc/message-stream.ts'
 import { StreamTransport } from '../../../src/transport/stream-transport.ts'
-import { ExchangeService, clusterOf } from '../../../src/services/exchange-service.ts'
+import { ExchangeService } from '../../../src/services/exchange-service.ts'
 import { watchHandler } from '../../../src/services/watch-service.ts'
 import { configurationIn } from '../../../src/wire/configuration.ts'
 import { exchangeMethod, watchMethod } from '../../../src/wire/services.ts'
@@ -40,6 +40,7 @@ export class SimulatedNode {
   readonly #world: World
   readonly #config: NodeConfig
   readonly #dice: Dice
+  readonly #names: Dice
   #process: Process | undefined
   #replica: Replica | undefined
   /** The speed of its clock while nothing is wrong with it. */
@@ -59,6 +60,7 @@ export class SimulatedNode {
     this.#config = configOf(world, id)
     this.#knownLevel = plan.upgrades.has(id) ? Level.First : NEWEST_LEVEL
     this.#dice = Dice.of(plan.seed, `node ${id}`)
+    this.#names = Dice.of(plan.seed, `names ${id}`)
     this.#clockRate = this.#soundClockRate = clockRateOf(plan, id)
     const temper = soundDisk(plan.syncMs, plan.slowestSyncMs)
     this.disk = new SimulatedDisk(events, Dice.of(plan.seed, `disk ${id}`), temper, {
@@ -224,18 +226,16 @@ export class SimulatedNode {
     const replica = this.#assemble(process, loaded)
     this.#replica = replica
     await replica.start(peerAddress(this.id))
-    const { clusterId } = loaded.directory.identity
     const { network } = this.#world
     const dial = network.dialer(process, CLIENT_PATIENCE_MS)
     const service = new ExchangeService({
       id: this.id,
-      clusterId,
       store: replica.store,
       applied: replica.applied,
       clock: process.clock,
       leader: () => replica.leaderHint(),
       members: () => replica.memberChanges.clientAddresses(),
-      ancestors: () => replica.ancestors,
+      cluster: () => replica.cluster,
       callers: { userOf: () => undefined, hasToken: () => false },
       dialLeader: (leader, _client, listener) => dial(peerAddress(leader), exchangeMethod.path, listener),
     })
@@ -244,7 +244,7 @@ export class SimulatedNode {
       watches: replica.watches,
       callers: { userOf: () => undefined, expiryOf: () => Infinity },
       limits: this.#config,
-      cluster: () => clusterOf({ clusterId, ancestors: () => replica.ancestors }),
+      cluster: () => replica.cluster,
     })
     const exchange = (client: IncomingStream): void => {
       const send = client.send.bind(client)
@@ -310,6 +310,7 @@ export class SimulatedNode {
         clock: process.clock,
         logger: SILENT,
         seed: this.#dice.below(2 ** 32),
+        randomBytes: (count) => Uint8Array.from({ length: count }, () => this.#names.below(256)),
         featureLevel: this.#knownLevel,
         clientAddress: clientAddress(id),
         newCore: (options, initial) =>

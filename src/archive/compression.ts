@@ -1,0 +1,30 @@
+import { pipeline, Readable, type Transform } from 'node:stream'
+import { promisify } from 'node:util'
+import { constants, createGunzip, createGzip, deflateRaw, inflateRaw } from 'node:zlib'
+import type { Content } from './stores/object-store.ts'
+
+/** The compression of segment blocks and of bases. A simulation replaces it, because zlib runs on other threads. */
+export interface Compression {
+  deflate(block: Buffer): Promise<Buffer>
+  inflate(block: Buffer): Promise<Buffer>
+  gzip(content: Content): AsyncIterable<Uint8Array>
+  gunzip(content: Content): AsyncIterable<Uint8Array>
+}
+
+const OPTIONS = Object.freeze({ level: constants.Z_BEST_SPEED, chunkSize: 256 * 1024 })
+
+/** The compression of the stored formats. */
+export const ZLIB: Compression = Object.freeze({
+  deflate: (block: Buffer) => promisify(deflateRaw)(block, OPTIONS),
+  inflate: (block: Buffer) => promisify(inflateRaw)(block, OPTIONS),
+  gzip: (content: Content) => through(content, createGzip),
+  gunzip: (content: Content) => through(content, createGunzip),
+})
+
+/** Errors reach whoever reads the result, so the callback has nothing to do. */
+async function* through(
+  content: Content,
+  create: (options: object) => Transform,
+): AsyncGenerator<Uint8Array> {
+  yield* pipeline(Readable.from(content, { objectMode: false }), create(OPTIONS), () => {})
+}
