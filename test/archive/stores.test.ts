@@ -79,6 +79,7 @@ describe('S3 as an object store', () => {
     t: TestContext,
     answer: RequestListener,
     options: S3Options = {},
+    location = 's3://bucket/path',
   ): Promise<ObjectStore> {
     const server = createServer((request, response) =>
       request.resume().on('end', () => answer(request, response)),
@@ -87,7 +88,7 @@ describe('S3 as an object store', () => {
     t.after(() => server.close().closeAllConnections())
     const env = { ...KEYS, AWS_ENDPOINT_URL: `http://127.0.0.1:${(server.address() as AddressInfo).port}` }
     const clock: Clock = { ...systemClock(), after: (_, run) => systemClock().after(0, run) }
-    return openStore('s3://bucket/path', { env, clock, ...options })
+    return openStore(location, { env, clock, ...options })
   }
 
   it('asks again after a busy server and a broken answer', async (t) => {
@@ -139,6 +140,77 @@ describe('S3 as an object store', () => {
       const store = await storeAt(t, (_, response) => response.writeHead(status).end(body))
       await refused(store.list(''), code, advice)
     }
+  })
+
+  describe('listings', () => {
+    const page = (isTruncated: boolean | string, ...parts: string[]) =>
+      `<ListBucketResult>\n <IsTruncated>${isTruncated}</IsTruncated>\n ${parts.join('\n')}</ListBucketResult>`
+    const object = (key: string) => `<Contents><Key>${key}</Key><Size>1</Size></Contents>`
+    const folder = (prefix: string) => `<CommonPrefixes><Prefix>${prefix}</Prefix></CommonPrefixes>`
+    const token = (text: string) => `<NextContinuationToken>${text}</NextContinuationToken>`
+    const marker = (text: string) => `<NextMarker>${text}</NextMarker>`
+
+    /** A store that serves these pages by token or marker, and an empty last page for any other. */
+    function storeWith(t: TestContext, pages: Record<string, string>, location?: string) {
+      const respond: RequestListener = ({ url }, response) => {
+        const query = new URL(url!, 'http://localhost').searchParams
+        const cursor = query.get(query.has('list-type') ? 'continuation-token' : 'marker')
+        response.end(pages[cursor ?? ''] ?? page(false))
+      }
+      return storeAt(t, respond, {}, location)
+    }
+    const namesIn = async (store: ObjectStore) => (await store.list('')).map(({ name }) => name)
+
+    it('decodes character references in tokens, keys and prefixes', async (t) => {
+      const store = await storeWith(t, {
+        '': page(true, token(' it&#39;s&#x2B;&amp;#39;'), object('path/a&#39;b'), folder('path/c&#x27;d/')),
+        " it's+&#39;": page(true, token('after an empty page')),
+        'after an empty page': page(false, object('path/e&amp;f+%C3%A4')),
+      })
+      assert.deepEqual(await namesIn(store), ["a'b", 'e&f ä'])
+      assert.deepEqual(await store.folders(), ["c'd"])
+    })
+
+    it('continues with markers if the store gives no token, whether or not it encodes keys', async (t) => {
+      for (const path of ['a%2Bb+c', 'a+b c']) {
+        const pages = {
+          '': page(true, marker(`${path}/2`), object(`${path}/1`)),
+          'a+b c/2': page(true, object(`${path}/3`), folder(`${path}/4/`)),
+          'a+b c/4/': page(false, object(`${path}/5`), folder(`${path}/4/`)),
+        }
+        const store = await storeWith(t, pages, 's3://bucket/a+b c')
+        assert.deepEqual([await namesIn(store), await store.folders()], [['1', '3', '5'], ['4']])
+      }
+    })
+
+    it('follows a token on a page that claims to be the last', async (t) => {
+      const pages = {
+        '': page(false, token('1'), object('path/a')),
+        1: page(false, token('1'), object('path/b')),
+      }
+      assert.deepEqual(await namesIn(await storeWith(t, pages)), ['a', 'b'])
+    })
+
+    const first = object('path/a')
+    for (const [what, pages] of Object.entries<Record<string, string>>({
+      'is truncated with no way to continue': { '': page(true) },
+      'repeats its token': { '': page(true, token('1'), first), 1: page(true, token('1'), first) },
+      'ignores the marker': { '': page(true, first), 'path/a': page(true, first) },
+      'does not say whether it is truncated': { '': `<ListBucketResult>${first}</ListBucketResult>` },
+      'ends early': { '': page(false, first).replace('</ListBucketResult>', '') },
+      'has an object without a size': { '': page(false, '<Contents><Key>path/a</Key></Contents>') },
+      'is of another path': { '': page(false, object('other/a')) },
+    })) {
+      it(`rejects a listing that ${what}`, async (t) => {
+        await refused((await storeWith(t, pages)).list(''), 'INVALID_ARGUMENT', /may be incomplete/)
+      })
+    }
+
+    it('rejects a listing whose tokens change but lead nowhere', async (t) => {
+      let count = 0
+      const store = await storeAt(t, (_, response) => response.end(page(true, token(`${count++}`), first)))
+      await refused(store.list(''), 'INVALID_ARGUMENT', /does not advance/)
+    })
   })
 
   it('refuses wrong locations and settings before it sends anything', async () => {

@@ -20,7 +20,7 @@ export interface ObjectStore {
   put(name: string, content: Content): Promise<void>
   /** Reads an object. Throws MissingObjectError if there is none. */
   get(name: string): AsyncIterable<Uint8Array>
-  /** Lists the objects directly in a folder, in any order. A folder that does not exist is empty. */
+  /** Lists the objects directly in a folder, in any order. A folder that does not exist is empty. Never returns only a part. */
   list(folder: string): Promise<StoredObject[]>
   /** Lists the names of the folders at the top. */
   folders(): Promise<string[]>

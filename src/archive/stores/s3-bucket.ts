@@ -110,7 +110,15 @@ export function bucketUrl(
 export function documentIn<T>(body: Buffer, root: string): Partial<T> | undefined {
   const isArray = (name: string): boolean => name === 'Contents' || name === 'CommonPrefixes'
   try {
-    const parser = new XMLParser({ parseTagValue: false, isArray, stopNodes: ['*.ETag'] })
+    const parser = new XMLParser({
+      parseTagValue: false,
+      // A key or a token may begin or end with a space.
+      trimValues: false,
+      // Without this, numeric references such as &#39; are not decoded.
+      htmlEntities: true,
+      isArray,
+      stopNodes: ['*.ETag'],
+    })
     return (parser.parse(body) as Record<string, T>)[root]
   } catch {
     return undefined

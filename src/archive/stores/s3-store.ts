@@ -1,20 +1,11 @@
 import { posix } from 'node:path'
-import { unescape } from 'node:querystring'
 import { InvalidArgumentError } from '../../errors.ts'
 import { MissingObjectError, type Content, type ObjectStore, type StoredObject } from './object-store.ts'
 import { documentIn, S3Bucket, type S3Options, type S3Response } from './s3-bucket.ts'
+import { listAll, type Listing, type Page } from './s3-listing.ts'
 
 /** Objects travel in parts of this size. That bounds the memory, and the loss when a connection breaks. */
 const PART_BYTES = 8 * 1024 * 1024
-
-/** A page is parsed in one turn of the leader's event loop. */
-const PAGE_KEYS = 250
-
-interface Page {
-  readonly Contents: readonly { readonly Key: string; readonly Size: string }[]
-  readonly CommonPrefixes: readonly { readonly Prefix: string }[]
-  readonly NextContinuationToken: string
-}
 
 /** Objects under a path in a bucket of S3, or of a compatible store. */
 export class S3Store implements ObjectStore {
@@ -78,18 +69,13 @@ export class S3Store implements ObjectStore {
   }
 
   async list(folder: string): Promise<StoredObject[]> {
-    const objects: StoredObject[] = []
-    for await (const { Contents = [] } of this.#pages(folder))
-      for (const { Key, Size } of Contents)
-        objects.push({ name: posix.join(folder, lastNameOf(Key)), bytes: Number(Size) })
-    return objects
+    const { objects } = await this.#list(folder)
+    return Array.from(objects, ([key, bytes]) => ({ name: posix.join(folder, posix.basename(key)), bytes }))
   }
 
   async folders(): Promise<string[]> {
-    const names: string[] = []
-    for await (const { CommonPrefixes = [] } of this.#pages(''))
-      names.push(...CommonPrefixes.map(({ Prefix }) => lastNameOf(Prefix)))
-    return names
+    const { prefixes } = await this.#list('')
+    return Array.from(prefixes, (prefix) => posix.basename(prefix))
   }
 
   async delete(name: string): Promise<void> {
@@ -101,21 +87,14 @@ export class S3Store implements ObjectStore {
     return this.#document<{ UploadId: string }>(response, 'InitiateMultipartUploadResult').UploadId!
   }
 
-  async *#pages(folder: string): AsyncGenerator<Partial<Page>> {
-    const prefix = this.#prefix + (folder && `${folder}/`)
-    const query: Record<string, string> = {
-      'list-type': '2',
-      'encoding-type': 'url',
-      'max-keys': String(PAGE_KEYS),
-      delimiter: '/',
-      prefix,
-    }
-    for (;;) {
-      const page = this.#document<Page>(await this.#bucket.send('GET', '', { query }), 'ListBucketResult')
-      yield page
-      if (!page.NextContinuationToken) return
-      query['continuation-token'] = page.NextContinuationToken
-    }
+  #list(folder: string): Promise<Listing> {
+    return listAll(this.location, this.#prefix + (folder && `${folder}/`), async (query) => {
+      const response = await this.#bucket.send('GET', '', { query })
+      // The parser accepts a document that ends early.
+      const isWhole = response.body.includes('</ListBucketResult>')
+      const page = this.#document<Page>(response, 'ListBucketResult')
+      return isWhole ? page : {}
+    })
   }
 
   #document<T>({ body }: S3Response, root: string): Partial<T> {
@@ -141,8 +120,4 @@ async function* partsOf(content: Content): AsyncGenerator<Buffer<ArrayBuffer>> {
     }
   }
   yield Buffer.concat(pieces)
-}
-
-function lastNameOf(encodedKey: string): string {
-  return posix.basename(unescape(encodedKey.replaceAll('+', ' ')))
 }
