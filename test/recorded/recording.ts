@@ -18,19 +18,22 @@ import { gunzipSync, gzipSync } from 'node:zlib'
  *
  * `cluster*.gz` and `young*.gz` are of the last release with that format, made by `record-release.ts`: format 2 by commit
  * 07741d4, format 3 by commit 6a6adbf.
+ *
+ * A commit in place of a format names the archives, backups and standbys of that release, made by `record-recovery.ts`.
  */
-export function recorded(format: number, name: string): Buffer {
+export function recorded(format: number | string, name: string): Buffer {
   return gunzipSync(readFileSync(pathOf(format, name)))
 }
 
 /** Adds a recording. Fails if there is one already. */
-export function addRecording(format: number, name: string, content: string | Buffer): void {
+export function addRecording(format: number | string, name: string, content: string | Buffer): void {
   mkdirSync(dirname(pathOf(format, name)), { recursive: true })
   writeFileSync(pathOf(format, name), gzipSync(content, { level: 9 }), { flag: 'wx' })
 }
 
-function pathOf(format: number, name: string): string {
-  return join(import.meta.dirname, `format-${format}`, `${name}.gz`)
+function pathOf(format: number | string, name: string): string {
+  const folder = typeof format === 'number' ? `format-${format}` : `release-${format}`
+  return join(import.meta.dirname, folder, `${name}.gz`)
 }
 
 /** What a key was: its value (the SHA-256 of a long one), createRevision, modRevision and version. Null if it did not exist. */
@@ -59,12 +62,8 @@ export function packDirectory(directory: string): string {
   return JSON.stringify(Object.fromEntries(files), undefined, 1)
 }
 
-/** Makes the recorded data directory of a format, whose node is n1; with another name, those of n1, n2 and n3. */
-export function unpackDirectory(
-  format: number,
-  directory: string,
-  name: 'data' | 'cluster' | 'young' = 'data',
-): void {
+/** Makes the recorded data directory of a format, whose node is n1; `cluster` and `young` hold those of n1, n2 and n3. */
+export function unpackDirectory(format: number | string, directory: string, name = 'data'): void {
   const files = JSON.parse(recorded(format, `${name}.json`).toString()) as Record<string, string>
   for (const [file, content] of Object.entries(files)) {
     mkdirSync(dirname(join(directory, file)), { recursive: true })

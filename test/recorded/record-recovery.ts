@@ -1,0 +1,148 @@
+import { readFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import type * as Balsa from '../../src/index.ts'
+import { temporaryFolder } from '../support/temporary-folder.ts'
+import { until } from '../support/until.ts'
+import {
+  type Contents,
+  contentsOf,
+  Installation,
+  type Node,
+  ROOT,
+  SOURCE_ADDRESS,
+  untilArchived,
+  untilCopied,
+} from './installation.ts'
+import { addRecording, packDirectory } from './recording.ts'
+import { grantLease } from './small-cluster.ts'
+
+// Records the archives, backups and standbys of a release, for `recovery.test.ts`. It replaces nothing.
+//
+//     git worktree add ../old COMMIT && (cd ../old && npm ci && npm run build)
+//     node --import ./scripts/lib/erase-types.mjs test/recorded/record-recovery.ts ../old COMMIT
+
+const [folder, commit] = process.argv.slice(2)
+if (folder === undefined || commit === undefined) throw new Error('usage: record-recovery.ts FOLDER COMMIT')
+const { BalsaClient } = (await import(pathToFileURL(resolve(folder, 'dist/index.js')).href)) as typeof Balsa
+
+const DAY = { ttlMs: 86_400_000 }
+const install = () => new Installation(resolve(folder, 'dist/cli/main.js'), BalsaClient)
+const files = new Map<string, string | Buffer>()
+const expected: Record<string, Contents> = {}
+
+/** Retention must not remove anything, however much later the tests run. */
+async function startArchive(node: Node): Promise<void> {
+  await node.balsa('archive', 'start', 's3://bucket/archive', '--archive-lag', '1s', '--keep', '36500d')
+  await untilArchived(node, 0)
+}
+
+function packBucket({ objects }: Installation): string {
+  return JSON.stringify(
+    Object.fromEntries(Array.from(objects, ([key, bytes]) => [key, bytes.toString('base64')])),
+  )
+}
+
+/** Changes keys, leases, users and roles. Returns the last revision. */
+async function change({ client }: Node, round: string): Promise<number> {
+  await client.changeRights({ action: 'addRole', role: round })
+  await client.changeRights({ action: 'grantPermission', role: round, range: { prefix: round }, read: true })
+  await client.changeRights({ action: 'addUser', user: round, password: round })
+  await client.changeRights({ action: 'grantRole', user: round, role: round })
+  await client.putMany([
+    [`${round}/a`, '1'],
+    [`${round}/gone`, '2'],
+  ])
+  await client.put(`${round}/ttl`, 'for a day', DAY)
+  await client.put('refreshed', round, DAY)
+  await client.delete(`${round}/gone`)
+  return (await client.put('round', round)).revision
+}
+
+async function addLeasedKey({ client, port }: Node, key: string): Promise<void> {
+  await client.put(key, 'leased', { leaseId: await grantLease({ clientAddress: `127.0.0.1:${port}` }) })
+}
+
+/** An archive and a backup of the same moment, and the data directory after more changes that the bucket refused. */
+async function recordArchive(): Promise<void> {
+  await using release = install()
+  const [data, backup] = [temporaryFolder(), join(temporaryFolder(), 'backup')]
+  const open = await release.start(data, 'archived')
+  await change(open, 'base')
+  await addLeasedKey(open, 'base/leased')
+  await startArchive(open)
+  await addLeasedKey(open, 'segment/leased')
+  await open.client.changeRights({ action: 'addUser', ...ROOT })
+  await open.client.changeRights({ action: 'enable' })
+  await open.stop()
+
+  const node = await release.start(data, 'archived', ROOT)
+  await node.client.changeRights({ action: 'deleteUser', user: 'base' })
+  await untilArchived(node, await change(node, 'segment'))
+  await node.balsa('backup', backup)
+  expected.archived = await contentsOf(node.client)
+
+  release.isBucketDown = true
+  await node.client.changeRights({ action: 'deleteUser', user: 'segment' })
+  await node.client.revokeLease((await node.client.get('base/leased'))!.lease!)
+  await change(node, 'pending')
+  expected.pending = await contentsOf(node.client)
+  await node.stop()
+  files.set('archive.json', packBucket(release)).set('backup', readFileSync(backup))
+  files.set('pending.json', packDirectory(data))
+}
+
+/** A source and its standby, which is one change behind, and the archive of another standby that was promoted. */
+async function recordStandbys(): Promise<void> {
+  await using release = install()
+  const [sourceData, standbyData] = [temporaryFolder(), temporaryFolder()]
+  const source = await release.start(sourceData, 'source')
+  await release.offerAsSource(source)
+  await change(source, 'copied')
+  const standby = await release.start(standbyData, 'standby')
+  const promoted = await release.start(temporaryFolder(), 'promoted')
+  for (const node of [standby, promoted]) {
+    await node.balsa('follow', SOURCE_ADDRESS)
+    await untilCopied(node, 'round', 'copied')
+  }
+  await startArchive(promoted)
+  await addLeasedKey(source, 'followed/leased')
+  const revision = await change(source, 'followed')
+  await untilCopied(standby, 'round', 'followed')
+  await untilArchived(promoted, revision)
+  expected.standby = await contentsOf(standby.client)
+  await standby.stop()
+
+  await promoted.balsa('follow', '--promote')
+  await untilArchived(promoted, await change(promoted, 'promoted'))
+  expected.promoted = await contentsOf(promoted.client)
+  await promoted.stop()
+  await source.client.put('round', 'missed')
+  await source.stop()
+  files.set('source.json', packDirectory(sourceData)).set('standby.json', packDirectory(standbyData))
+  files.set('promoted-archive.json', packBucket(release))
+}
+
+/** A standby that crashed during its first copy, before any checkpoint, and a backup of its directory. */
+async function recordIncomplete(): Promise<void> {
+  await using release = install()
+  const [data, backup] = [temporaryFolder(), join(temporaryFolder(), 'backup')]
+  const source = await release.start(temporaryFolder(), 'source')
+  await source.client.put('first', 'copied')
+  for (let i = 10; i < 70; i++) await source.client.put(`large/${i}`, Buffer.alloc(200_000))
+  await release.offerAsSource(source, 5_000_000)
+  const noCheckpoints = ['--checkpoint-interval-ms', '3600000', '--compare-states-ms', '3600000']
+  const standby = await release.start(data, 'incomplete', undefined, ...noCheckpoints)
+  await standby.balsa('follow', SOURCE_ADDRESS)
+  await until('a part of the copy', async () => (await standby.client.status()).nodes[0]!.revision! > 1)
+  await standby.stop('SIGKILL')
+  files.set('incomplete.json', packDirectory(data))
+  await release.balsa('backup', backup, '--data', data)
+  files.set('incomplete-backup', readFileSync(backup))
+}
+
+await recordArchive()
+await recordStandbys()
+await recordIncomplete()
+files.set('expected.json', JSON.stringify(expected))
+for (const [name, content] of files) addRecording(commit, name, content)

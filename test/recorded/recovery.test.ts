@@ -1,0 +1,120 @@
+import assert from 'node:assert/strict'
+import { writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { describe, it } from 'node:test'
+import { fileURLToPath } from 'node:url'
+import { BalsaClient } from '../../src/index.ts'
+import { temporaryFolder } from '../support/temporary-folder.ts'
+import { type Contents, contentsOf, Installation, ROOT, untilArchived, untilCopied } from './installation.ts'
+import { recorded, unpackDirectory } from './recording.ts'
+
+const RELEASE = '0a3e9326'
+const ARCHIVE = 's3://bucket/archive'
+const PROGRAM = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
+
+const expected = JSON.parse(recorded(RELEASE, 'expected.json').toString()) as Record<
+  'archived' | 'pending' | 'standby' | 'promoted',
+  Contents
+>
+
+/** This build, with a recorded archive in its bucket. */
+function install(archive?: string): Installation {
+  const build = new Installation(PROGRAM, BalsaClient)
+  if (archive === undefined) return build
+  const objects = JSON.parse(recorded(RELEASE, `${archive}.json`).toString()) as Record<string, string>
+  for (const [key, content] of Object.entries(objects)) build.objects.set(key, Buffer.from(content, 'base64'))
+  return build
+}
+
+function directoryOf(name: string): string {
+  const directory = temporaryFolder()
+  unpackDirectory(RELEASE, directory, name)
+  return directory
+}
+
+/** Restores a cluster of one node, and reads all of it. */
+async function restored(build: Installation, args: string[], login?: typeof ROOT): Promise<Contents> {
+  const data = temporaryFolder()
+  await build.balsa(
+    'restore',
+    ...args,
+    '--node',
+    'n1',
+    '--members',
+    'n1',
+    '--data',
+    data,
+    '--cluster-name',
+    'new',
+  )
+  const node = await build.start(data, 'new', login)
+  const contents = await contentsOf(node.client)
+  await node.stop()
+  return contents
+}
+
+function lastRevisionOf({ keys }: Contents): string {
+  return String(keys.find(([key]) => key === 'round')![3])
+}
+
+// `record-recovery.ts` says what each recording holds. If one of these fails, this version cannot continue after that release.
+describe(`the archives, backups and standbys of release ${RELEASE}`, () => {
+  it('verifies and restores a backup', async () => {
+    await using build = install()
+    const file = join(temporaryFolder(), 'backup')
+    writeFileSync(file, recorded(RELEASE, 'backup'))
+    await build.balsa('backup', 'verify', file)
+    assert.deepEqual(await restored(build, [file], ROOT), expected.archived)
+  })
+
+  it('verifies and restores an archive', async () => {
+    await using build = install('archive')
+    await build.balsa('archive', 'verify', '--from', ARCHIVE)
+    assert.deepEqual(await restored(build, [ARCHIVE], ROOT), expected.archived)
+  })
+
+  it('restores the archive of a standby, before and after its promotion', async () => {
+    await using build = install('promoted-archive')
+    const before = [ARCHIVE, '--revision', lastRevisionOf(expected.standby)]
+    assert.deepEqual(await restored(build, before), expected.standby)
+    assert.deepEqual(await restored(build, [ARCHIVE]), expected.promoted)
+  })
+
+  it('continues an archive in its folder, with the changes that were not archived yet', async () => {
+    await using build = install('archive')
+    const folders = () => new Set(Array.from(build.objects.keys(), (key) => dirname(key)))
+    const before = folders()
+    const node = await build.start(directoryOf('pending'), 'archived', ROOT)
+    const { client } = node
+    assert.deepEqual(await contentsOf(client), expected.pending)
+    await client.put('round', 'upgraded')
+    await client.changeRights({ action: 'deleteUser', user: 'pending' })
+    const { revision } = await client.put('upgraded/ttl', 'for a day', { ttlMs: 86_400_000 })
+    await untilArchived(node, revision)
+    const latest = await contentsOf(client)
+    await node.stop()
+
+    assert.deepEqual(folders(), before)
+    // This fails if there is a gap.
+    await build.balsa('archive', 'verify', '--from', ARCHIVE)
+    const pending = [ARCHIVE, '--revision', lastRevisionOf(expected.pending)]
+    assert.deepEqual(await restored(build, pending, ROOT), expected.pending)
+    assert.deepEqual(await restored(build, [ARCHIVE], ROOT), latest)
+  })
+
+  it('lets a standby continue to follow, and promotes it', async () => {
+    await using build = install()
+    const source = await build.start(directoryOf('source'), 'source')
+    await build.offerAsSource(source)
+    const standby = await build.start(directoryOf('standby'), 'standby')
+    await untilCopied(standby, 'round', 'missed')
+    await source.client.put('upgraded/ttl', 'for a day', { ttlMs: 86_400_000 })
+    await untilCopied(standby, 'upgraded/ttl', 'for a day')
+    const { keys, leases } = await contentsOf(source.client)
+    await assert.rejects(standby.client.put('round', 'too early'), { reason: 'READ_ONLY' })
+
+    await standby.balsa('follow', '--promote')
+    assert.deepEqual(await contentsOf(standby.client), { ...expected.standby, keys, leases })
+    await standby.client.put('round', 'promoted')
+  })
+})
