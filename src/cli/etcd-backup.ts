@@ -7,9 +7,10 @@ import { counted, openBackupFile } from './backup-file.ts'
 import type { BackupTarget } from './backup-target.ts'
 import { type CliContext, write } from './context.ts'
 import { UsageError } from './failure.ts'
+import { checkComplete, type IncompleteFlag } from './incomplete-copy.ts'
 import { showProgress } from './progress.ts'
 
-interface Conversion {
+interface Conversion extends IncompleteFlag {
   readonly target: BackupTarget
   readonly context: CliContext
   readonly signal: AbortSignal
@@ -49,7 +50,8 @@ export function convertFile(path: string, conversion: Conversion): Promise<Backu
     return await readBackup(source, {
       name,
       destination: writer.destination,
-      begun(head, format) {
+      begun(head, format, { mirroring }) {
+        checkComplete(mirroring, name, conversion)
         if (format === BACKUP_WITH_PACKS)
           throw new UsageError(`${name} has an older format: restore it, and back up the new cluster`)
         writer.begin(Buffer.from(head.meta, 'base64'))

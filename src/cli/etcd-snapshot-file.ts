@@ -55,7 +55,7 @@ export async function openSeekable({ name, size, bytes }: BackupSource): Promise
 export function describeSnapshot(
   snapshot: EtcdSnapshot,
   rights: EtcdRestoring['rights']['table'],
-): { words: string; json: object; warning: string | undefined } {
+): { words: string; json: object; warnings: string[] } {
   const { revision, compactedRevision, present, leases, users, authEnabled, sha256 } = snapshot
   const counts = {
     keys: present.length,
@@ -85,6 +85,6 @@ export function describeSnapshot(
         sha256: sha256.toString('hex'),
       },
     },
-    warning: needPassword.length === 0 ? undefined : warning,
+    warnings: needPassword.length === 0 ? [] : [warning],
   }
 }

@@ -11,10 +11,16 @@ import { openBackupTarget, type BackupTarget } from '../backup-target.ts'
 import { write, type CliContext, type Invocation } from '../context.ts'
 import { UsageError } from '../failure.ts'
 import { globalOptions } from '../global-options.ts'
+import {
+  allowIncompleteOption,
+  checkComplete,
+  type IncompleteFlag,
+  incompleteWarning,
+} from '../incomplete-copy.ts'
 import { showProgress } from '../progress.ts'
 import { interruptible } from '../signals.ts'
 
-interface BackupFlags {
+interface BackupFlags extends IncompleteFlag {
   readonly force?: boolean
   readonly data?: string
   readonly format: 'balsa' | 'etcd'
@@ -44,6 +50,7 @@ export function addBackup(program: Command, invocation: Invocation): void {
       ).conflicts('data'),
     )
     .addOption(new Option('--disable-auth', 'with --format etcd: switch access control off in the file'))
+    .addOption(allowIncompleteOption())
   command.addHelpText(
     'after',
     '\nHere --time-out limits how long a node may send nothing (default: 30s). The backup as a whole has no time limit.',
@@ -55,12 +62,13 @@ export function addBackup(program: Command, invocation: Invocation): void {
     .command('verify')
     .description('check a backup as a restore would, and show what it holds; exits with 4 if it is damaged')
     .argument('<file>', 'what `balsa backup` wrote; - is standard input')
+    .addOption(allowIncompleteOption())
   verify.action(async (file: string) => await verifyFile(file, verify, invocation))
 }
 
 async function backUp(
   name: string,
-  { force = false, data, format, from, disableAuth = false }: BackupFlags,
+  { force = false, data, format, from, disableAuth = false, allowIncomplete = false }: BackupFlags,
   command: Command,
   invocation: Invocation,
 ): Promise<void> {
@@ -73,11 +81,11 @@ async function backUp(
     const target = await openBackupTarget(name, context, { force, signal })
     let summary: BackupSummary
     try {
-      const conversion = { target, context, signal, disableAuth }
+      const conversion = { target, context, signal, disableAuth, allowIncomplete }
       const take = (stream: BackupStream): Promise<BackupSummary> =>
         etcd === undefined ? copy(stream, target, context) : etcd.convertStream(stream, conversion)
       if (etcd !== undefined && from !== undefined) summary = await etcd.convertFile(from, conversion)
-      else if (data !== undefined) summary = await copyStopped(data, take, context, signal)
+      else if (data !== undefined) summary = await copyStopped(data, take, conversion)
       else summary = await take(await askForBackup(context, options, signal))
       await target.finish()
     } catch (error) {
@@ -91,7 +99,13 @@ async function backUp(
     const words = options.json ? JSON.stringify(summaryJson(summary)) : `Backed up ${summaryWords(summary)}`
     if (!target.isStandardOutput) await write(context.stdout, `${words}\n`)
     else if (!options.json) await write(context.stderr, `${words}\n`)
+    await warnIfIncomplete(summary, context)
   })
+}
+
+async function warnIfIncomplete({ meta }: BackupSummary, { stderr }: CliContext): Promise<void> {
+  const warning = incompleteWarning(meta.mirroring, 'the backup')
+  if (warning !== undefined) await write(stderr, `balsa: ${warning}\n`)
 }
 
 async function copy(
@@ -116,14 +130,19 @@ async function copy(
 async function copyStopped(
   data: string,
   take: (stream: BackupStream) => Promise<BackupSummary>,
-  context: CliContext,
-  signal: AbortSignal,
+  {
+    context,
+    signal,
+    ...flags
+  }: IncompleteFlag & { readonly context: CliContext; readonly signal: AbortSignal },
 ): Promise<BackupSummary> {
   if (!existsSync(data)) throw new UsageError(`there is no directory ${data}`)
   const { NodeDisk } = await import('../../storage/node-disk.ts')
   const { copyDirectory } = await import('../../storage/recovery/copying.ts')
+  const { decodeSnapshotMeta } = await import('../../storage/snapshot/chunk.ts')
   const disk = await NodeDisk.open(data)
   return copyDirectory(disk, systemClock({ keepAlive: true }), context.version, async ({ head, chunks }) => {
+    checkComplete(decodeSnapshotMeta(head.meta).mirroring, data, flags)
     async function* untilEnded(): AsyncGenerator<Uint8Array> {
       for await (const chunk of chunks) {
         signal.throwIfAborted()
@@ -146,6 +165,8 @@ async function verifyFile(file: string, command: Command, invocation: Invocation
     const source = counted(bytes, (count) => progress.at(count))
     summary = await readBackup(source, { name, destination: nowhere() })
   }
+  checkComplete(summary.meta.mirroring, name, command.optsWithGlobals<IncompleteFlag>())
   const words = json ? JSON.stringify(summaryJson(summary)) : `${name} is whole: ${summaryWords(summary)}`
   await write(context.stdout, `${words}\n`)
+  await warnIfIncomplete(summary, context)
 }

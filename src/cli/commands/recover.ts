@@ -15,9 +15,15 @@ import { write, type CliContext, type Invocation } from '../context.ts'
 import { UsageError } from '../failure.ts'
 import { syncPath } from '../files.ts'
 import { globalOptions, type GlobalOptions } from '../global-options.ts'
+import {
+  allowIncompleteOption,
+  checkComplete,
+  type IncompleteFlag,
+  incompleteWarning,
+} from '../incomplete-copy.ts'
 import { showProgress, type Progress } from '../progress.ts'
 
-interface RecoverFlags {
+interface RecoverFlags extends IncompleteFlag {
   readonly data?: string
   readonly yes?: boolean
   readonly setAside?: boolean
@@ -57,6 +63,7 @@ export function addRecover(program: Command, invocation: Invocation): void {
         'if a majority of the nodes is lost for ever: make a new cluster of this directory, with its node as the only member',
       ),
     )
+    .addOption(allowIncompleteOption())
   command.action(async (flags: RecoverFlags) => {
     const { context } = invocation
     const options = globalOptions(command, context.env)
@@ -97,7 +104,7 @@ async function recover(flags: RecoverFlags, options: GlobalOptions, context: Cli
   )
   try {
     if (flags.forceNewCluster === true) {
-      if (found.damage === undefined) return await newCluster(disk, found, { yes: flags.yes === true })
+      if (found.damage === undefined) return await newCluster(disk, found, flags)
       // Damage is only explained. Its repair is a decision of its own.
       flags = { data: directory }
     }
@@ -295,14 +302,22 @@ function unusedName(directory: string): string {
 async function newCluster(
   disk: NodeDisk,
   { identity, log, verdict }: Examination,
-  { yes }: { readonly yes: boolean },
+  flags: RecoverFlags,
 ): Promise<Report> {
+  const { latestMirroring } = await import('../../storage/recovery/copying.ts')
+  const mirroring = await latestMirroring(disk, systemClock({ keepAlive: true }), log!)
+  const incomplete = incompleteWarning(mirroring, 'It')
+  const { following } = mirroring
   const { index, term } = log!.recovered.last
   const found =
     `The directory is intact. Its last entry is of term ${term} and has index ${index}.` +
-    (verdict === undefined ? '' : ` But other nodes know of writes that it lacks: ${verdict.finding}`)
+    (verdict === undefined ? '' : ` But other nodes know of writes that it lacks: ${verdict.finding}`) +
+    (following === undefined
+      ? ''
+      : ` It is the data of a standby of ${following.source}; as a new cluster, it follows no source and accepts writes.`) +
+    (incomplete === undefined ? '' : ` ${incomplete}`)
   const report = { ...about(disk.path, identity), damaged: 'nothing' as const, found }
-  if (!yes) {
+  if (flags.yes !== true) {
     return {
       ...report,
       meaning:
@@ -312,10 +327,12 @@ async function newCluster(
       remedy:
         'If more than one directory has survived, run this command on each. Use the one whose last entry has the greatest ' +
         'term; if terms are equal, the greatest index. Make sure that the other nodes do not run and will not start again. ' +
-        `Then: balsa recover --data ${quote(disk.path)} --force-new-cluster --yes`,
+        `Then: balsa recover --data ${quote(disk.path)} --force-new-cluster --yes` +
+        (incomplete === undefined ? '' : ' --allow-incomplete'),
       done: false,
     }
   }
+  checkComplete(mirroring, disk.path, flags)
   const { makeNewCluster } = await import('../../storage/recovery/new-cluster.ts')
   const revision = await makeNewCluster(disk, systemClock({ keepAlive: true }), {
     identity: identity!,

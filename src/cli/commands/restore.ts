@@ -6,6 +6,7 @@ import { Option, type Command } from 'commander'
 import type { Moment, Timeline } from '../../archive/reader/timeline.ts'
 import { systemClock } from '../../clock.ts'
 import type { NewCluster } from '../../storage/backup/restoring.ts'
+import type { Mirroring } from '../../wire/mirroring.ts'
 import {
   addMomentOptions,
   chooseMoment,
@@ -32,12 +33,18 @@ import { describeSnapshot, openSeekable, recognize } from '../etcd-snapshot-file
 import { UsageError } from '../failure.ts'
 import { resolveLink, syncPath } from '../files.ts'
 import { globalOptions } from '../global-options.ts'
+import {
+  allowIncompleteOption,
+  checkComplete,
+  type IncompleteFlag,
+  incompleteWarning,
+} from '../incomplete-copy.ts'
 import { type Progress, showProgress } from '../progress.ts'
 import { interruptible } from '../signals.ts'
 import { readText } from '../text-input.ts'
 import { makePrivateDirectory } from '../../storage/private-directory.ts'
 
-interface RestoreFlags extends MomentFlags {
+interface RestoreFlags extends MomentFlags, IncompleteFlag {
   readonly moment?: string
   readonly dir?: string
   readonly nodes?: number
@@ -63,7 +70,7 @@ interface Outcome {
   /** Describe what was restored, for people and for `--json`. */
   readonly words: string
   readonly json: object
-  readonly warning?: string | undefined
+  readonly warnings: readonly string[]
 }
 
 /** The nodes to restore, and how to finish. */
@@ -132,6 +139,7 @@ export function addRestore(program: Command, invocation: Invocation): void {
       '--root-password <password>',
       'for a snapshot of etcd: the password of root, the same for all nodes; "-" reads it from standard input',
     )
+    .addOption(allowIncompleteOption())
   addMomentOptions(command).addOption(
     new Option(
       '--moment <id>',
@@ -165,14 +173,14 @@ async function restore(
         { nameOf, firstRevision: flags.firstRevision, signal },
         context,
       )
-      const { clusterName, revision, warning } = outcome
+      const { clusterName, revision, warnings } = outcome
       const nodes = plan.nodes.map(({ id }) => id)
       const done = { clusterName, nodes, revision, ...outcome.json }
       const words =
         `Restored ${outcome.words},\nas the new cluster "${clusterName}", which continues at revision ${revision}. ` +
         plan.advice
       await write(context.stdout, `${json ? JSON.stringify(done) : words}\n`)
-      if (warning !== undefined) await write(context.stderr, `balsa: ${warning}\n`)
+      for (const warning of warnings) await write(context.stderr, `balsa: ${warning}\n`)
     }
     if (isArchive(file)) return restoreFrom(await fromArchive(file, flags, context, signal))
     const opened = await openBackupFile(file, context, signal)
@@ -202,14 +210,32 @@ function fromBackup({ name, size, bytes }: BackupSource, flags: RestoreFlags): O
     async restore(cluster, progress) {
       const { restoreBackup } = await restoring()
       const source = counted(bytes, (count) => progress.at(count))
-      const restored = await restoreBackup({ ...cluster, name, source })
+      const restored = await restoreBackup({
+        ...cluster,
+        name,
+        source,
+        check: ({ mirroring }) => checkComplete(mirroring, name, flags),
+      })
       return {
         revision: restored.revision,
         words: summaryWords(restored),
         json: { backup: summaryJson(restored) },
+        warnings: warningsAbout(restored.meta.mirroring),
       }
     },
   }
+}
+
+/** Says what the old cluster did that the new one does not. */
+function warningsAbout(mirroring: Mirroring): string[] {
+  const { archive, following } = mirroring
+  return [
+    incompleteWarning(mirroring, 'the new cluster'),
+    following &&
+      `the backup is of a standby of ${following.source}. The new cluster follows no source, and accepts writes.`,
+    archive &&
+      `the old cluster had an archive in ${archive.location}. The new cluster has none until you run \`balsa archive start\`.`,
+  ].filter((warning) => warning !== undefined)
 }
 
 interface EtcdFile {
@@ -279,11 +305,16 @@ async function fromArchive(
     async restore(cluster, progress) {
       const { restoreBackup } = await restoring()
       const material = materialOf(timeline.archive, moment, reporting(progress, signal))
-      const { revision, head } = await restoreBackup({ ...cluster, ...material })
+      const { revision, head, meta } = await restoreBackup({
+        ...cluster,
+        ...material,
+        check: ({ mirroring }) => checkComplete(mirroring, material.name, flags),
+      })
       return {
         revision,
         words: `cluster "${head.clusterName}" at ${words}`,
         json: { archive: momentJson(timeline, moment, flags) },
+        warnings: warningsAbout(meta.mirroring),
       }
     },
   }

@@ -88,7 +88,7 @@ export interface BackupReading {
   /** The place where the state is built. To check a backup only, use `nowhere`. */
   readonly destination: Destination
   /** Called as soon as the head has been read. */
-  readonly begun?: (head: BackupFileHead, format: number) => void
+  readonly begun?: (head: BackupFileHead, format: number, meta: SnapshotMeta) => void
 }
 
 /**
@@ -109,7 +109,7 @@ export async function readBackup(
         const meta = metaOf(part.head, name, isOld ? FORMAT_WITH_PACKS : undefined)
         const rows = isOld ? new RowsWithPacks(meta.encoded) : undefined
         found = { head: part.head, meta, builder: new StateBuilder(meta, destination, rows) }
-        begun?.(part.head, part.format)
+        begun?.(part.head, part.format, meta)
       } else if (part.type === 'chunk') {
         await found!.builder.add(part.chunk)
       } else {

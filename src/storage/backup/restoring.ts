@@ -24,6 +24,7 @@ import { Mark, MARK_FILE } from '../log/mark.ts'
 import { convertState, READING, sortingFor } from '../migration/conversion.ts'
 import { NodeDisk, TEMPORARY } from '../node-disk.ts'
 import { PeersFile, PEERS_FILE } from '../peers-file.ts'
+import type { SnapshotMeta } from '../snapshot/snapshot.ts'
 import { STATE } from '../state/state-directories.ts'
 import { BACKUP_WITH_PACKS, type BackupFileHead } from './format.ts'
 import { readBackup, type BackupSummary } from './content.ts'
@@ -44,6 +45,8 @@ export interface Restoring extends NewCluster {
   readonly name: string
   /** Applied on top of the backup. */
   readonly changes?: LaterChanges | undefined
+  /** Called before the backup's keys are read. Throws to refuse it. */
+  readonly check?: (meta: SnapshotMeta) => void
 }
 
 /** The cluster that a restore makes. */
@@ -87,7 +90,8 @@ export async function restoreBackup(restoring: Restoring): Promise<Restored> {
   const destination = { store, sync: async () => {}, remove: () => first.removeDatabase(FIRST_STATE) }
   let clusterName = ''
   let isOld = false
-  const begun = (head: BackupFileHead, format: number): void => {
+  const begun = (head: BackupFileHead, format: number, meta: SnapshotMeta): void => {
+    restoring.check?.(meta)
     isOld = format === BACKUP_WITH_PACKS
     clusterName = nameOf(head.clusterName)
     assertOtherCluster(head, clusterName, members)

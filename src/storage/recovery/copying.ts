@@ -2,6 +2,7 @@ import type { Clock } from '../../clock.ts'
 import { WrongDirectoryError } from '../../errors.ts'
 import { KvStateMachine } from '../../kv/state-machine.ts'
 import type { BackupHead } from '../../wire/cluster.ts'
+import type { Mirroring } from '../../wire/mirroring.ts'
 import type { Disk } from '../disk.ts'
 import { LevelStateStore } from '../state/level-state-store.ts'
 import type { NodeDisk } from '../node-disk.ts'
@@ -103,14 +104,37 @@ async function readCopy<T>(
   }
 }
 
-async function applyLog(store: StateStore, { store: log, recovered }: WholeLog): Promise<KvStateMachine> {
+/**
+ * The archive and standby settings at the end of a directory's log. Writes nothing: the entries after the last checkpoint
+ * are applied in memory.
+ */
+export async function latestMirroring(disk: Disk, clock: Clock, log: WholeLog): Promise<Mirroring> {
+  const store = new LevelStateStore({
+    disk,
+    name: log.recovered.stateDirectory,
+    clock,
+    createIfMissing: false,
+  })
+  await store.open()
+  try {
+    return (await applyLog(store, log, async () => {})).mirroring
+  } finally {
+    await store.close()
+  }
+}
+
+async function applyLog(
+  store: StateStore,
+  { store: log, recovered }: WholeLog,
+  save = checkpoint,
+): Promise<KvStateMachine> {
   const machine = await KvStateMachine.restore(store)
   while (machine.applied.index < recovered.last.index) {
     const { entries } = await log.read(machine.applied.index + 1, recovered.last.index, PAGE_BYTES)
     for (const entry of entries) machine.apply(entry)
-    if (machine.unwrittenMemoryBytes > MAX_UNWRITTEN_BYTES) await checkpoint(store, machine)
+    if (machine.unwrittenMemoryBytes > MAX_UNWRITTEN_BYTES) await save(store, machine)
   }
-  await checkpoint(store, machine)
+  await save(store, machine)
   return machine
 }
 
