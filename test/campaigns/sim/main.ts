@@ -8,7 +8,7 @@ import { run } from './run.ts'
 import { shrink } from './shrink.ts'
 import { Totals } from './totals.ts'
 import type { TraceLine } from './trace.ts'
-import type { Breach } from './world.ts'
+import type { Breach } from './stage.ts'
 
 interface Flags {
   readonly seeds: number

@@ -7,7 +7,7 @@ import {
   type StopError,
 } from '../../../src/errors.ts'
 import { decodeFeatureLevel, Level, NEWEST_LEVEL } from '../../../src/kv/feature-level.ts'
-import type { StateMachine } from '../../../src/kv/types.ts'
+import type { ApplyResult, StateMachine } from '../../../src/kv/types.ts'
 import { membersOf } from '../../../src/raft/configuration.ts'
 import { EntryKind, type LogEntry, type NodeId } from '../../../src/raft/types.ts'
 import { resolveConfig, type NodeConfig } from '../../../src/config/config.ts'
@@ -23,21 +23,51 @@ import { exchangeMethod, watchMethod } from '../../../src/wire/services.ts'
 import { clientAddress, peerAddress } from './engine/addresses.ts'
 import { Dice } from './engine/dice.ts'
 import { SimulatedDisk, soundDisk, type Change, type DiskImage } from './engine/disk.ts'
-import { CLIENT_PATIENCE_MS } from './engine/network.ts'
+import { CLIENT_PATIENCE_MS, type Network } from './engine/network.ts'
 import { Process } from './engine/process.ts'
-import { clockRateOf } from './plan.ts'
+import type { Invariants } from './invariants.ts'
+import { clockRateOf, type Plan } from './plan.ts'
+import type { Stage } from './stage.ts'
+import type { StoredStates } from './stored.ts'
 import { WatchedCore, WatchedMachine, WatchedTransport } from './watched.ts'
-import type { World } from './world.ts'
 
-const SILENT = pino({ level: 'silent' })
+/** The logger of simulated processes. */
+export const SILENT = pino({ level: 'silent' })
 
 const MiB = 1024 * 1024
+
+/** The cluster that a node belongs to, with whoever checks it. */
+export interface NodeHost extends Pick<Stage, 'broken' | 'events' | 'trace'> {
+  readonly plan: Omit<Plan, 'faults'>
+  readonly network: Network
+  readonly ids: readonly NodeId[]
+  readonly invariants?: Invariants
+  readonly stored?: StoredStates
+  /** Called each time that any node has applied an entry. */
+  applied(entry: LogEntry, result: ApplyResult, machine: StateMachine, hash: string): void
+}
+
+/** How a node is installed. */
+export interface NodeSetup {
+  readonly clusterName: string
+  /** The feature level that it knows until it is upgraded, if the plan has an upgrade for it. */
+  readonly oldLevel: number
+  /** The user that every caller is authenticated as. */
+  readonly user: string | undefined
+}
+
+const DEFAULT_SETUP: NodeSetup = Object.freeze({
+  clusterName: 'simulated',
+  oldLevel: Level.First,
+  user: undefined,
+})
 
 /** One machine of the cluster: its disk, and whatever runs on it. */
 export class SimulatedNode {
   readonly id: NodeId
   readonly disk: SimulatedDisk
-  readonly #world: World
+  readonly #world: NodeHost
+  readonly #user: string | undefined
   readonly #config: NodeConfig
   readonly #dice: Dice
   readonly #names: Dice
@@ -53,12 +83,13 @@ export class SimulatedNode {
   /** The highest feature level that the release on it knows. */
   #knownLevel: number
 
-  constructor(world: World, id: NodeId) {
+  constructor(world: NodeHost, id: NodeId, { clusterName, oldLevel, user } = DEFAULT_SETUP) {
     const { plan, events, trace } = world
     this.id = id
     this.#world = world
-    this.#config = configOf(world, id)
-    this.#knownLevel = plan.upgrades.has(id) ? Level.First : NEWEST_LEVEL
+    this.#config = configOf(world, id, clusterName)
+    this.#user = user
+    this.#knownLevel = plan.upgrades.has(id) ? oldLevel : NEWEST_LEVEL
     this.#dice = Dice.of(plan.seed, `node ${id}`)
     this.#names = Dice.of(plan.seed, `names ${id}`)
     this.#clockRate = this.#soundClockRate = clockRateOf(plan, id)
@@ -66,8 +97,8 @@ export class SimulatedNode {
     this.disk = new SimulatedDisk(events, Dice.of(plan.seed, `disk ${id}`), temper, {
       written: (database, changes, durable) => {
         trace.wrote(id, database, changes)
-        if (database === 'log' && !this.onOlderCopy) world.invariants.logWritten(id, changes, durable)
-        world.stored.written(id, database, changes, this.disk.rows(database))
+        if (database === 'log' && !this.onOlderCopy) world.invariants?.logWritten(id, changes, durable)
+        world.stored?.written(id, database, changes, this.disk.rows(database))
       },
       did: (what) => trace.note(id, () => what),
       crashed: () => {
@@ -117,7 +148,7 @@ export class SimulatedNode {
     return true
   }
 
-  /** It runs a release that knows nothing newer than the first feature level. */
+  /** It runs a release that does not know the newest feature level. */
   get isOld(): boolean {
     return this.#knownLevel < NEWEST_LEVEL
   }
@@ -212,6 +243,9 @@ export class SimulatedNode {
     this.start()
   }
 
+  /** Adds the optional parts of a node to a replica that is about to start. */
+  protected async equip(_replica: Replica, _process: Process): Promise<void> {}
+
   async #boot(process: Process): Promise<void> {
     const { plan, invariants } = this.#world
     const loaded = await loadReplica(this.#config, {
@@ -222,8 +256,10 @@ export class SimulatedNode {
       limits: plan.limits,
       tuning: plan.tuning,
     })
-    if (!this.onOlderCopy) invariants.started(this.id, loaded.recovered, loaded.machine.applied.index)
+    if (!this.onOlderCopy) invariants?.started(this.id, loaded.recovered, loaded.machine.applied.index)
     const replica = this.#assemble(process, loaded)
+    await this.equip(replica, process)
+    if (!process.alive) return
     this.#replica = replica
     await replica.start(peerAddress(this.id))
     const { network } = this.#world
@@ -236,20 +272,20 @@ export class SimulatedNode {
       leader: () => replica.leaderHint(),
       members: () => replica.memberChanges.clientAddresses(),
       cluster: () => replica.cluster,
-      callers: { userOf: () => undefined, hasToken: () => false },
+      callers: { userOf: () => this.#user, hasToken: () => false },
       dialLeader: (leader, _client, listener) => dial(peerAddress(leader), exchangeMethod.path, listener),
     })
     replica.onChange(() => process.alive && service.clusterChanged())
     const watches = watchHandler({
       watches: replica.watches,
-      callers: { userOf: () => undefined, expiryOf: () => Infinity },
+      callers: { userOf: () => this.#user, expiryOf: () => Infinity },
       limits: this.#config,
       cluster: () => replica.cluster,
     })
     const exchange = (client: IncomingStream): void => {
       const send = client.send.bind(client)
       client.send = (frame) => {
-        invariants.answers(this.id, frame, replica.machine.revision)
+        invariants?.answers(this.id, frame, replica.machine.revision)
         send(frame)
       }
       service.handle(client)
@@ -267,7 +303,7 @@ export class SimulatedNode {
   }
 
   #assemble(process: Process, loaded: LoadedReplica): Replica {
-    const { network, invariants, trace, ledger } = this.#world
+    const { network, invariants, trace } = this.#world
     const { identity } = loaded.directory
     const { electionMs } = this.#config
     const patienceMs = electionMs * 1.5
@@ -287,15 +323,15 @@ export class SimulatedNode {
       new WatchedMachine(machine, {
         applied: (entry, result, hash) => {
           if (!process.alive) return
-          invariants.applied(id, entry, result, hash)
+          invariants?.applied(id, entry, result, hash)
           this.#expectKnown(entry)
-          ledger.applied(entry, result, (key) => machine.get(key))
+          this.#world.applied(entry, result, machine, hash)
         },
-        checkpointWritten: (index) => invariants.checkpointWritten(id, index),
+        checkpointWritten: (index) => invariants?.checkpointWritten(id, index),
       })
     const restore: LoadedReplica['restore'] = async (store) => {
       const machine = await loaded.restore(store)
-      if (process.alive) invariants.installed(id, machine.applied, machine.stateHash())
+      if (process.alive) invariants?.installed(id, machine.applied, machine.stateHash())
       return watch(machine)
     }
     return new Replica(
@@ -305,18 +341,18 @@ export class SimulatedNode {
         transport: new WatchedTransport(transport, (message) => {
           if (!process.alive) return
           trace.sent(message)
-          if (!this.onOlderCopy) invariants.sent(message)
+          if (!this.onOlderCopy) invariants?.sent(message)
         }),
         clock: process.clock,
         logger: SILENT,
         seed: this.#dice.below(2 ** 32),
-        randomBytes: (count) => Uint8Array.from({ length: count }, () => this.#names.below(256)),
+        randomBytes: (count) => this.#names.bytes(count),
         featureLevel: this.#knownLevel,
         clientAddress: clientAddress(id),
         newCore: (options, initial) =>
           new WatchedCore(options, initial, (input, output, view) => {
             if (!process.alive || this.onOlderCopy) return
-            invariants.stepped(id, input, output, view)
+            invariants?.stepped(id, input, output, view)
             trace.stepped(id, input, output)
           }),
       },
@@ -352,7 +388,7 @@ export class SimulatedNode {
     this.#replica = undefined
     this.disk.crash(power)
     this.#world.network.died(process, power)
-    this.#world.invariants.stopped(this.id)
+    this.#world.invariants?.stopped(this.id)
   }
 }
 
@@ -362,7 +398,7 @@ function isExcusable(why: Error | StopError): boolean {
   return why instanceof DiskError || why instanceof DiskFullError
 }
 
-function configOf({ plan, ids }: World, id: NodeId): NodeConfig {
+function configOf({ plan, ids }: NodeHost, id: NodeId, clusterName: string): NodeConfig {
   return Object.freeze({
     ...resolveConfig({}).config,
     id,
@@ -372,7 +408,7 @@ function configOf({ plan, ids }: World, id: NodeId): NodeConfig {
     advertise: clientAddress(id),
     peerAdvertise: peerAddress(id),
     peers: new Map(ids.map((other) => [other, peerAddress(other)])),
-    clusterName: 'simulated',
+    clusterName,
     writeMode: 'nilext',
     heartbeatMs: plan.heartbeatMs,
     electionMs: plan.electionMs,

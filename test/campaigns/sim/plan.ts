@@ -4,12 +4,13 @@ import type { NodeId } from '../../../src/raft/types.ts'
 import { Dice } from './engine/dice.ts'
 import type { Fault } from './faults/fault.ts'
 import { FAULTS } from './faults/index.ts'
+import type { World } from './world.ts'
 
 /** One thing that will go wrong. */
-export interface PlannedFault {
+export interface PlannedFault<Target = World> {
   /** Its place in the whole plan; a shrunk plan keeps the places. */
   readonly number: number
-  readonly fault: Fault
+  readonly fault: Fault<Target>
   readonly at: number
   readonly lastsMs: number
   readonly seed: number
@@ -119,7 +120,7 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
   const thinkMs = dice.pick([40, 80, 150])
   const { rate } = options
   const syncMs = dice.pick([0.3, 1, 4])
-  const faults = faultsOf(seed, nodes, options.troubleMs ?? troubleMs, options)
+  const faults = faultsOf(FAULTS, seed, nodes, options.troubleMs ?? troubleMs, options)
   const leaseReads = !faults.some(({ fault }) => changesClock(fault))
   return {
     seed,
@@ -155,7 +156,10 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
 }
 
 /** How fast the clock of a machine goes while nothing is wrong with it. */
-export function clockRateOf({ seed, clockDrift }: Plan, machine: string): number {
+export function clockRateOf(
+  { seed, clockDrift }: Pick<Plan, 'clockDrift' | 'seed'>,
+  machine: string,
+): number {
   return clockDrift === 0 ? 1 : Dice.of(seed, `clock ${machine}`).between(1 - clockDrift, 1 + clockDrift)
 }
 
@@ -163,7 +167,7 @@ function hasLeases({ leaseHolders = 0, lockTakers = 0 }: PlanOptions): boolean {
   return leaseHolders + lockTakers > 0
 }
 
-function changesClock({ name }: Fault): boolean {
+function changesClock({ name }: Pick<Fault, 'name'>): boolean {
   return name.startsWith('clock-')
 }
 
@@ -205,23 +209,30 @@ function historyOf(seed: number): RetentionPolicy {
   })
 }
 
-function faultsOf(seed: number, nodes: number, troubleMs: number, options: PlanOptions): PlannedFault[] {
+/** Plans the faults of a run, chosen from those in `all` that the options allow. It ignores `only`. */
+export function faultsOf<Target>(
+  all: readonly Fault<Target>[],
+  seed: number,
+  nodes: number,
+  troubleMs: number,
+  options: PlanOptions,
+): PlannedFault<Target>[] {
   const dice = Dice.of(seed, 'faults')
-  const possible = FAULTS.filter(
+  const possible = all.filter(
     (fault) =>
       options.faults.includes(fault.name) &&
       nodes >= fault.leastNodes &&
       !(hasLeases(options) && changesClock(fault)),
   )
   if (possible.length === 0) return []
-  const kinds: Fault[] = []
+  const kinds: Fault<Target>[] = []
   const wanted = Math.min(possible.length, LEAST_KINDS + dice.below(6))
   while (kinds.length < wanted) {
     const kind = dice.weighted(possible, ({ weight }) => weight)
     if (!kinds.includes(kind)) kinds.push(kind)
   }
   const gap = dice.pick([600, 1200, 2500])
-  const planned: PlannedFault[] = []
+  const planned: PlannedFault<Target>[] = []
   let at = CALM_MS
   // Each kind once before chance decides, so that none of them is left out.
   for (const first = [...kinds]; ;) {

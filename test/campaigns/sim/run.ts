@@ -1,13 +1,12 @@
 import { NEWEST_LEVEL } from '../../../src/kv/feature-level.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import { CHECK_MS } from '../../../src/replica/lease-keeper.ts'
-import { Dice } from './engine/dice.ts'
-import type { Ending } from './faults/fault.ts'
 import { outsidePromises, runMicrotasks } from './engine/microtasks.ts'
 import type { Plan } from './plan.ts'
 import { problemOf } from './verdict.ts'
 import type { TraceLine } from './trace.ts'
-import { World, type Breach } from './world.ts'
+import type { Breach } from './stage.ts'
+import { World } from './world.ts'
 import type { Recorded } from './workload/client.ts'
 import { LONGEST_TTL_MS } from './workload/lease-holder.ts'
 
@@ -67,7 +66,6 @@ export function run(plan: Plan, write?: (line: TraceLine) => void): Promise<RunR
 
 class Run {
   readonly #world: World
-  readonly #endings = new Set<Ending>()
 
   constructor(world: World) {
     this.#world = world
@@ -95,43 +93,19 @@ class Run {
   }
 
   #schedule(): void {
-    const { events, plan, faults, trace } = this.#world
-    for (const [id, at] of plan.upgrades) events.schedule(at, () => this.#world.node(id).upgrade())
-    for (const { fault, at, lastsMs, seed } of plan.faults) {
-      events.schedule(at, () => {
-        if (!this.#world.isTroubled) return
-        trace.note('!', () => `${fault.name}, for ${Math.round(lastsMs)} ms`)
-        faults.set(fault.name, (faults.get(fault.name) ?? 0) + 1)
-        const ending = fault.apply(this.#world, new Dice(seed))
-        if (ending === undefined) return
-        this.#endings.add(ending)
-        events.after(lastsMs, () => this.#end(ending))
-      })
-    }
-  }
-
-  #end(ending: Ending): void {
-    if (this.#endings.delete(ending)) ending()
-  }
-
-  #until(end: number, done: () => boolean = () => false): boolean {
     const world = this.#world
-    try {
-      while (world.breach === undefined && !done()) {
-        if (!world.events.next(end)) return done()
-      }
-    } catch (error) {
-      world.broken('nothing is thrown', error instanceof Error ? (error.stack ?? error.message) : 'no error')
-    }
-    return world.breach === undefined
+    for (const [id, at] of world.plan.upgrades) world.events.schedule(at, () => world.node(id).upgrade())
+    world.schedule(world.plan.faults, () => world)
+  }
+
+  #until(end: number, done?: () => boolean): boolean {
+    return this.#world.until(end, done)
   }
 
   /** Everything that went wrong is put right: from here on the cluster has to serve. */
   #heal(): void {
-    const { trace, nodes, clients, takers } = this.#world
-    trace.note('!', () => 'all is well again')
-    this.#world.isTroubled = false
-    for (const ending of this.#endings) this.#end(ending)
+    const { nodes, clients, takers } = this.#world
+    this.#world.endFaults()
     for (const node of nodes) node.heal()
     for (const client of [...clients, ...takers]) client.heal()
     runMicrotasks()

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { DEFAULT_PLAN, planOf, type PlanOptions } from './plan.ts'
 import { shrink } from './shrink.ts'
-import type { Breach } from './world.ts'
+import type { Breach } from './stage.ts'
 
 const SEED = 2
 

@@ -1,7 +1,7 @@
 import { fewest } from '../../support/fewest.ts'
 import { type PlanOptions, type PlannedFault, planOf } from './plan.ts'
 import { run } from './run.ts'
-import type { Breach } from './world.ts'
+import type { Breach } from './stage.ts'
 
 /** A run that still breaks the same rule, with less going wrong. */
 export interface Shrunk {

@@ -1,15 +1,17 @@
+import type { ApplyResult, StateMachine } from '../../../src/kv/types.ts'
 import type { Message } from '../../../src/raft/messages.ts'
-import type { NodeId } from '../../../src/raft/types.ts'
+import type { LogEntry, NodeId } from '../../../src/raft/types.ts'
 import { decodePeerFrame } from '../../../src/wire/message.ts'
 import { Dice } from './engine/dice.ts'
-import { Events } from './engine/events.ts'
 import { Network } from './engine/network.ts'
+import type { FaultTarget } from './faults/fault.ts'
 import { Invariants } from './invariants.ts'
 import { Ledger } from './ledger.ts'
 import type { LedgerPosition } from './ledger-types.ts'
-import { SimulatedNode } from './node.ts'
+import { type NodeHost, SimulatedNode } from './node.ts'
 import type { Plan } from './plan.ts'
-import { Trace, type TraceLine } from './trace.ts'
+import { Stage } from './stage.ts'
+import type { TraceLine } from './trace.ts'
 import { StoredStates } from './stored.ts'
 import { SimulatedClient, type Recorded } from './workload/client.ts'
 import { LockTaker } from './locks/lock-taker.ts'
@@ -18,18 +20,9 @@ import { LeaseHolder } from './workload/lease-holder.ts'
 import { APART, isFast } from './workload/operation.ts'
 import { SimulatedWatcher } from './workload/watcher.ts'
 
-/** A rule that was broken, and how. */
-export interface Breach {
-  readonly rule: string
-  readonly what: string
-  readonly at: number
-}
-
 /** A whole cluster with its clients, network and disks, and everybody who watches it. */
-export class World {
+export class World extends Stage implements FaultTarget, NodeHost {
   readonly plan: Plan
-  readonly events = new Events()
-  readonly trace: Trace
   readonly network: Network
   readonly invariants: Invariants
   readonly ledger: Ledger
@@ -48,20 +41,14 @@ export class World {
   readonly history: Recorded[] = []
   /** How many of these were answered. */
   answers = 0
-  /** How often each kind of fault was applied. */
-  readonly faults = new Map<string, number>()
   /** What became of the watches, and how often. */
   readonly watches = new Map<string, number>()
   /** What became of those who wanted a lock, and how often. */
   readonly turns = new Map<string, number>()
-  /** True until nothing goes wrong any more. */
-  isTroubled = true
-  /** The first rule that was broken. */
-  breach: Breach | undefined
 
   constructor(plan: Plan, write?: (line: TraceLine) => void) {
+    super(write)
     this.plan = plan
-    this.trace = new Trace(this.events, write)
     this.ids = Array.from({ length: plan.nodes }, (_, i) => `n${i + 1}`)
     const clients = Array.from({ length: plan.clients }, (_, i) => `c${i + 1}`)
     const takers = Array.from({ length: plan.lockTakers }, (_, i) => `t${i + 1}`)
@@ -122,11 +109,8 @@ export class World {
     return this.ledger.sessions.length === 0 ? undefined : dice.pick(this.ledger.sessions)
   }
 
-  /** Only the first breach counts: what follows may follow from it. */
-  broken(rule: string, what: string): void {
-    if (this.breach !== undefined) return
-    this.trace.note('!', () => `${rule}: ${what}`)
-    this.breach = { rule, what, at: this.events.now }
+  applied(entry: LogEntry, result: ApplyResult, machine: StateMachine): void {
+    this.ledger.applied(entry, result, (key) => machine.get(key))
   }
 
   /** An operation has ended. `before`: where the ledger stood when it began. */

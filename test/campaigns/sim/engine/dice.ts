@@ -44,6 +44,10 @@ export class Dice {
     return rounded(Math.min(most, least * Math.exp(-Math.log(1 - this.unit()) / shape)))
   }
 
+  bytes(count: number): Uint8Array {
+    return Uint8Array.from({ length: count }, () => this.below(256))
+  }
+
   pick<T>(choices: readonly T[]): T {
     return choices[this.below(choices.length)]!
   }

@@ -18,6 +18,8 @@ export interface Event {
  */
 export class Events {
   now = 0
+  /** The time of day at which virtual time began, in milliseconds since 1970. */
+  epochMs = Date.UTC(2026, 5)
   /** How many have happened. */
   count = 0
   readonly #heap: Event[] = []

@@ -55,6 +55,11 @@ export class Process {
     for (const run of backlog) this.#events.after(0, () => this.deliver(run))
   }
 
+  /** Resolves after this much of its own time; never if it dies first. */
+  sleep(milliseconds: number): Promise<void> {
+    return new Promise((resolve) => this.clock.after(milliseconds, resolve))
+  }
+
   kill(): void {
     this.#alive = false
     this.#backlog = []
@@ -79,6 +84,10 @@ class SimulatedClock implements Clock {
 
   now(): number {
     return this.#then + (this.#events.now - this.#since) * this.#rate
+  }
+
+  timeOfDay(): number {
+    return Math.floor(this.#events.epochMs + this.#events.now)
   }
 
   after(milliseconds: number, run: () => void): Timer {

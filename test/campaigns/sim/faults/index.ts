@@ -1,3 +1,4 @@
+import type { World } from '../world.ts'
 import { DISK_FAULTS } from './disk.ts'
 import type { Fault } from './fault.ts'
 import { MEMBER_FAULTS } from './members.ts'
@@ -6,12 +7,17 @@ import { NODE_FAULTS } from './node.ts'
 import { PARTITIONS } from './partitions.ts'
 import { SESSION_FAULTS } from './session.ts'
 
-/** Everything that can go wrong. The order is part of what a seed means. */
-export const FAULTS: readonly Fault[] = Object.freeze([
+/** The faults of machines and networks, which apply to any cluster. */
+export const MACHINE_FAULTS: readonly Fault[] = Object.freeze([
   ...PARTITIONS,
   ...NETWORK_FAULTS,
   ...NODE_FAULTS,
   ...DISK_FAULTS,
+])
+
+/** Everything that can go wrong. The order is part of what a seed means. */
+export const FAULTS: readonly Fault<World>[] = Object.freeze([
+  ...MACHINE_FAULTS,
   ...SESSION_FAULTS,
   ...MEMBER_FAULTS,
 ])

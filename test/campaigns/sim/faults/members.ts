@@ -29,7 +29,7 @@ function drawn(world: World, dice: Dice): MemberChangeRequest {
 }
 
 /** Nodes leave the cluster, come back as learners, and vote again. */
-const members: Fault = {
+const members: Fault<World> = {
   name: 'members',
   weight: 6,
   leastNodes: 3,
@@ -60,4 +60,4 @@ function repair(world: World, wholeSince?: number): void {
   world.events.after(REPAIR_MS, () => repair(world, since))
 }
 
-export const MEMBER_FAULTS: readonly Fault[] = [members]
+export const MEMBER_FAULTS: readonly Fault<World>[] = [members]

@@ -1,10 +1,9 @@
 import type { Dice } from '../engine/dice.ts'
 import type { Link } from '../engine/network.ts'
-import type { World } from '../world.ts'
-import type { Ending, Fault } from './fault.ts'
+import type { Ending, Fault, FaultTarget } from './fault.ts'
 
 /** The links that this weather is over: all between nodes, or those of one node; sometimes those of clients. */
-function links(world: World, dice: Dice): Link[] {
+function links(world: FaultTarget, dice: Dice): Link[] {
   const hosts = dice.chance(0.3) ? [...world.ids, ...world.clientNames] : world.ids
   const centre = dice.chance(0.5) ? undefined : world.leaderOrAny(dice)
   const found: Link[] = []

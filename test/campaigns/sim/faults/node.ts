@@ -1,10 +1,9 @@
 import type { Dice } from '../engine/dice.ts'
 import type { SimulatedNode } from '../node.ts'
 import { cleans } from '../stored.ts'
-import type { World } from '../world.ts'
-import type { Ending, Fault } from './fault.ts'
+import type { Ending, Fault, FaultTarget } from './fault.ts'
 
-function target(world: World, dice: Dice): SimulatedNode {
+function target(world: FaultTarget, dice: Dice): SimulatedNode {
   return world.node(world.leaderOrAny(dice))
 }
 

@@ -1,11 +1,10 @@
 import type { Dice } from '../engine/dice.ts'
-import type { World } from '../world.ts'
-import type { Ending, Fault } from './fault.ts'
+import type { Ending, Fault, FaultTarget } from './fault.ts'
 
 type Cut = readonly [from: string, to: string]
 
 /** Blocks these links, each in its direction. Half the time what stands there is reset too. */
-function block(world: World, dice: Dice, cuts: readonly Cut[]): Ending {
+function block(world: FaultTarget, dice: Dice, cuts: readonly Cut[]): Ending {
   const reset = dice.chance(0.4)
   for (const [from, to] of cuts) {
     world.network.block(from, to)
@@ -32,7 +31,7 @@ function partition(
   name: string,
   weight: number,
   leastNodes: number,
-  cut: (world: World, dice: Dice) => Cut[],
+  cut: (world: FaultTarget, dice: Dice) => Cut[],
 ): Fault {
   return {
     name,

@@ -1,8 +1,9 @@
 import { NOBODY } from '../../../../src/replica/calls.ts'
+import type { World } from '../world.ts'
 import type { Fault } from './fault.ts'
 
 /** A client's session is closed while it is in use. */
-const closed: Fault = {
+const closed: Fault<World> = {
   name: 'session-closed',
   weight: 2,
   leastNodes: 1,
@@ -17,7 +18,7 @@ const closed: Fault = {
 }
 
 /** A client asks for nothing for a while: its session may expire meanwhile. */
-const idle: Fault = {
+const idle: Fault<World> = {
   name: 'idle-client',
   weight: 2,
   leastNodes: 1,
@@ -30,7 +31,7 @@ const idle: Fault = {
 }
 
 /** A client's process stops for a while, and goes on with what it believed. */
-const paused: Fault = {
+const paused: Fault<World> = {
   name: 'client-pause',
   weight: 2,
   leastNodes: 1,
@@ -42,4 +43,4 @@ const paused: Fault = {
   },
 }
 
-export const SESSION_FAULTS: readonly Fault[] = [closed, idle, paused]
+export const SESSION_FAULTS: readonly Fault<World>[] = [closed, idle, paused]

@@ -4,9 +4,9 @@ import type { NodeId } from '../../../../src/raft/types.ts'
 import { exchangeMethod, watchMethod } from '../../../../src/wire/services.ts'
 import { clientAddress } from '../engine/addresses.ts'
 import type { Dice } from '../engine/dice.ts'
-import { CLIENT_PATIENCE_MS } from '../engine/network.ts'
+import { CLIENT_PATIENCE_MS, type Network } from '../engine/network.ts'
 import type { Process } from '../engine/process.ts'
-import type { World } from '../world.ts'
+import type { Plan } from '../plan.ts'
 
 /**
  * The real client library in a simulated process.
@@ -16,7 +16,7 @@ import type { World } from '../world.ts'
  */
 export function libraryIn(
   process: Process,
-  { plan, network }: World,
+  { plan, network }: { readonly plan: Pick<Plan, 'timeoutMs'>; readonly network: Pick<Network, 'dialer'> },
   known: readonly NodeId[],
   dice: Dice,
   watchMoved?: () => void,

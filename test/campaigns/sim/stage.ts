@@ -1,0 +1,84 @@
+import { Dice } from './engine/dice.ts'
+import { Events } from './engine/events.ts'
+import type { Ending, Fault } from './faults/fault.ts'
+import type { PlannedFault } from './plan.ts'
+import { Trace, type TraceLine } from './trace.ts'
+
+/** A rule that was broken, and how. */
+export interface Breach {
+  readonly rule: string
+  readonly what: string
+  readonly at: number
+}
+
+/** What every kind of simulation has: virtual time, a trace, faults that begin and end, and the first broken rule. */
+export class Stage {
+  readonly events = new Events()
+  readonly trace: Trace
+  /** How often each kind of fault was applied. */
+  readonly faults = new Map<string, number>()
+  /** True until nothing goes wrong any more. */
+  isTroubled = true
+  /** The first rule that was broken. */
+  breach: Breach | undefined
+  readonly #endings = new Set<Ending>()
+
+  constructor(write?: (line: TraceLine) => void) {
+    this.trace = new Trace(this.events, write)
+  }
+
+  /** Only the first breach counts: what follows may follow from it. */
+  broken(rule: string, what: string): void {
+    if (this.breach !== undefined) return
+    this.trace.note('!', () => `${rule}: ${what}`)
+    this.breach = { rule, what, at: this.events.now }
+  }
+
+  /** @param targetOf chooses what a fault hits when its time has come; undefined skips the fault */
+  schedule<Target>(
+    planned: readonly PlannedFault<Target>[],
+    targetOf: (fault: Fault<Target>, dice: Dice) => Target | undefined,
+  ): void {
+    for (const { fault, at, lastsMs, seed } of planned) {
+      this.events.schedule(at, () => {
+        const dice = new Dice(seed)
+        const target = this.isTroubled ? targetOf(fault, dice) : undefined
+        if (target === undefined) return
+        this.trace.note('!', () => `${fault.name}, for ${Math.round(lastsMs)} ms`)
+        this.faults.set(fault.name, (this.faults.get(fault.name) ?? 0) + 1)
+        const ending = fault.apply(target, dice)
+        if (ending === undefined) return
+        this.#endings.add(ending)
+        this.events.after(lastsMs, () => this.#end(ending))
+      })
+    }
+  }
+
+  /** Ends the faults in progress, and cancels the others. */
+  endFaults(): void {
+    this.trace.note('!', () => 'all is well again')
+    this.isTroubled = false
+    for (const ending of this.#endings) this.#end(ending)
+  }
+
+  #end(ending: Ending): void {
+    if (this.#endings.delete(ending)) ending()
+  }
+
+  /** Runs events until `done`. Returns false if the time `end` or a breach came first. */
+  until(end: number, done: () => boolean = () => false): boolean {
+    try {
+      while (this.breach === undefined && !done()) {
+        if (!this.events.next(end)) return done()
+      }
+    } catch (error) {
+      this.threw(error)
+    }
+    return this.breach === undefined
+  }
+
+  /** Reports an exception that nothing should have thrown. */
+  threw(error: unknown): void {
+    this.broken('nothing is thrown', error instanceof Error ? (error.stack ?? error.message) : 'no error')
+  }
+}
