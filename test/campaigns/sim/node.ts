@@ -244,7 +244,7 @@ export class SimulatedNode {
   }
 
   /** Adds the optional parts of a node to a replica that is about to start. */
-  protected async equip(_replica: Replica, _process: Process): Promise<void> {}
+  protected equip?(replica: Replica, process: Process): Promise<void>
 
   async #boot(process: Process): Promise<void> {
     const { plan, invariants } = this.#world
@@ -258,7 +258,7 @@ export class SimulatedNode {
     })
     if (!this.onOlderCopy) invariants?.started(this.id, loaded.recovered, loaded.machine.applied.index)
     const replica = this.#assemble(process, loaded)
-    await this.equip(replica, process)
+    await this.equip?.(replica, process)
     if (!process.alive) return
     this.#replica = replica
     await replica.start(peerAddress(this.id))
