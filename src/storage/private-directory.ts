@@ -4,6 +4,12 @@ import { dirname, resolve } from 'node:path'
 /** For files that others must not read, because they hold the hashes of passwords. */
 export const PRIVATE_FILE = 0o600
 
+/** File systems create this directory at their root. */
+export const LOST_AND_FOUND = 'lost+found'
+
+/** With a number, the name of a directory that `recover --set-aside` made. */
+export const SET_ASIDE = 'damaged-'
+
 const PRIVATE_DIRECTORY = 0o700
 /** Everybody may enter the directory. */
 const ENTERED_BY_ALL = 0o001
@@ -31,4 +37,9 @@ export function isOpenToAll(path: string): boolean {
     if ((statSync(at).mode & ENTERED_BY_ALL) === 0) return false
     if (at === dirname(at)) return true
   }
+}
+
+/** False for the entries that an otherwise empty data directory may have if it is a mount point. */
+export function countsAsData(name: string): boolean {
+  return name !== LOST_AND_FOUND && !new RegExp(`^${SET_ASIDE}\\d+$`).test(name)
 }

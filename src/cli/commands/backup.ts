@@ -140,8 +140,9 @@ async function copyStopped(
   const { NodeDisk } = await import('../../storage/node-disk.ts')
   const { copyDirectory } = await import('../../storage/recovery/copying.ts')
   const { decodeSnapshotMeta } = await import('../../storage/snapshot/chunk.ts')
+  const { keepingOwner } = await import('../../storage/directory-owner.ts')
   const disk = await NodeDisk.open(data)
-  return copyDirectory(disk, systemClock({ keepAlive: true }), context.version, async ({ head, chunks }) => {
+  const use = async ({ head, chunks }: BackupStream): Promise<BackupSummary> => {
     checkComplete(decodeSnapshotMeta(head.meta).mirroring, data, flags)
     async function* untilEnded(): AsyncGenerator<Uint8Array> {
       for await (const chunk of chunks) {
@@ -150,7 +151,8 @@ async function copyStopped(
       }
     }
     return take({ head, chunks: untilEnded() })
-  })
+  }
+  return keepingOwner(data, () => copyDirectory(disk, systemClock({ keepAlive: true }), context.version, use))
 }
 
 async function verifyFile(file: string, command: Command, invocation: Invocation): Promise<void> {

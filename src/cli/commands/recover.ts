@@ -1,5 +1,5 @@
-import { existsSync, renameSync } from 'node:fs'
-import { dirname, resolve } from 'node:path'
+import { existsSync } from 'node:fs'
+import { resolve } from 'node:path'
 import { type Command, Option } from 'commander'
 import { systemClock } from '../../clock.ts'
 import { DamagedError } from '../../errors.ts'
@@ -13,7 +13,6 @@ import { askForBackup } from '../backup-source.ts'
 import { quote } from '../shell-words.ts'
 import { write, type CliContext, type Invocation } from '../context.ts'
 import { UsageError } from '../failure.ts'
-import { syncPath } from '../files.ts'
 import { globalOptions, type GlobalOptions } from '../global-options.ts'
 import {
   allowIncompleteOption,
@@ -22,6 +21,7 @@ import {
   incompleteWarning,
 } from '../incomplete-copy.ts'
 import { showProgress, type Progress } from '../progress.ts'
+import { interruptible } from '../signals.ts'
 
 interface RecoverFlags extends IncompleteFlag {
   readonly data?: string
@@ -29,6 +29,11 @@ interface RecoverFlags extends IncompleteFlag {
   readonly setAside?: boolean
   readonly rebuild?: boolean
   readonly forceNewCluster?: boolean
+}
+
+interface RecoverContext extends CliContext {
+  /** Stops checking and downloading. A repair that has begun to write is finished. */
+  readonly signal: AbortSignal
 }
 
 /** The exit code that a node started on such a directory would have. */
@@ -46,10 +51,7 @@ export function addRecover(program: Command, invocation: Invocation): void {
       new Option('--yes', 'make the safe repair: rebuild a damaged state from the log or from another node'),
     )
     .addOption(
-      new Option(
-        '--set-aside',
-        'if the log is damaged: rename the directory, so that a new one can take its place',
-      ),
+      new Option('--set-aside', 'if the log is damaged: move the data aside, and leave an empty directory'),
     )
     .addOption(
       new Option(
@@ -67,7 +69,11 @@ export function addRecover(program: Command, invocation: Invocation): void {
   command.action(async (flags: RecoverFlags) => {
     const { context } = invocation
     const options = globalOptions(command, context.env)
-    const report = await recover(flags, options, context)
+    const { keepingOwner } = await import('../../storage/directory-owner.ts')
+    // If a signal killed the process, the owner would not get the files back.
+    const report = await interruptible(context.signals, (signal) =>
+      keepingOwner(flags.data!, () => recover(flags, options, { ...context, signal })),
+    )
     await write(context.stdout, options.json ? `${JSON.stringify(report)}\n` : wordsOf(report))
     if (!report.done) invocation.exitCode = EXIT_CODES[report.damaged]
   })
@@ -88,7 +94,11 @@ interface Report {
   readonly revision?: number
 }
 
-async function recover(flags: RecoverFlags, options: GlobalOptions, context: CliContext): Promise<Report> {
+async function recover(
+  flags: RecoverFlags,
+  options: GlobalOptions,
+  context: RecoverContext,
+): Promise<Report> {
   const directory = resolve(flags.data!)
   if (!existsSync(directory)) throw new UsageError(`there is no directory ${directory}`)
   // Loaded only when needed, so that the other commands do not load LevelDB.
@@ -96,13 +106,17 @@ async function recover(flags: RecoverFlags, options: GlobalOptions, context: Cli
   const { examine } = await import('../../storage/recovery/examination.ts')
   const progress = new Checking(context)
   const disk = await NodeDisk.open(directory, {
-    verifying: (name, bytes, of) => progress.at(name, bytes, of),
+    verifying(name, bytes, of) {
+      context.signal.throwIfAborted()
+      progress.at(name, bytes, of)
+    },
   })
   const { forceNewCluster: former = false } = flags
   const found = await examine(disk, systemClock({ keepAlive: true }), { former }).finally(() =>
     progress.stop(),
   )
   try {
+    context.signal.throwIfAborted()
     if (flags.forceNewCluster === true) {
       if (found.damage === undefined) return await newCluster(disk, found, flags)
       // Damage is only explained. Its repair is a decision of its own.
@@ -151,17 +165,16 @@ async function lostPromises(directory: string, found: Examination, flags: Recove
       'running. If it has none, its data exists only in backups.',
   }
   const way =
-    `Then start the node with an empty directory, and let it take the place of the old one: balsa members replace ` +
+    `Then start the node with the empty directory, and let it take the place of the old one: balsa members replace ` +
     `${identity?.nodeId ?? 'ID'}. If it was the only node of its cluster, restore a backup (\`balsa restore FILE\`).`
   if (flags.setAside !== true) {
-    const remedy = `\`balsa recover --data ${quote(directory)} --set-aside\` renames the directory and deletes nothing. ${way}`
+    const remedy = `\`balsa recover --data ${quote(directory)} --set-aside\` moves the data aside and deletes nothing. ${way}`
     return { ...report, remedy, done: false }
   }
   await found.close()
-  const aside = unusedName(directory)
-  renameSync(directory, aside)
-  await syncPath(dirname(directory))
-  return { ...report, remedy: `The directory is ${aside} now, with all that is in it. ${way}`, done: true }
+  const { setDirectoryAside } = await import('../../storage/recovery/set-aside.ts')
+  const aside = await setDirectoryAside(directory)
+  return { ...report, remedy: `The data is in ${aside} now. ${way}`, done: true }
 }
 
 /** Reports, or repairs, a directory without whose data the cluster has continued. */
@@ -170,7 +183,7 @@ async function leftBehind(
   found: Examination,
   flags: RecoverFlags,
   options: GlobalOptions,
-  context: CliContext,
+  context: RecoverContext,
 ): Promise<Report> {
   const report = {
     ...about(disk.path, found.identity),
@@ -203,7 +216,7 @@ async function damagedState(
   found: Examination,
   flags: RecoverFlags,
   options: GlobalOptions,
-  context: CliContext,
+  context: RecoverContext,
 ): Promise<Report> {
   const log = found.log!
   const report = {
@@ -241,10 +254,10 @@ async function fromPeer(
   identity: Identity,
   log: WholeLog,
   options: GlobalOptions,
-  context: CliContext,
+  context: RecoverContext,
 ): Promise<string | undefined> {
   const { rebuildFromPeer } = await import('../../storage/recovery/rebuild.ts')
-  const { head, chunks } = await askForBackup(context, options)
+  const { head, chunks } = await askForBackup(context, options, context.signal)
   if (!Buffer.from(head.clusterId).equals(identity.clusterId)) {
     throw new UsageError(
       `${head.nodeId} belongs to the cluster "${head.clusterName}", this directory to "${identity.clusterName}": ` +
@@ -288,13 +301,6 @@ class Checking {
   stop(): void {
     this.#shown?.progress[Symbol.dispose]()
     this.#shown = undefined
-  }
-}
-
-function unusedName(directory: string): string {
-  for (let number = 1; ; number++) {
-    const name = `${directory}.damaged-${number}`
-    if (!existsSync(name)) return name
   }
 }
 

@@ -42,7 +42,7 @@ import {
 import { type Progress, showProgress } from '../progress.ts'
 import { interruptible } from '../signals.ts'
 import { readText } from '../text-input.ts'
-import { makePrivateDirectory } from '../../storage/private-directory.ts'
+import { countsAsData, makePrivateDirectory } from '../../storage/private-directory.ts'
 
 interface RestoreFlags extends MomentFlags, IncompleteFlag {
   readonly moment?: string
@@ -75,6 +75,8 @@ interface Outcome {
 
 /** The nodes to restore, and how to finish. */
 interface Plan extends Pick<NewCluster, 'members' | 'nodes'> {
+  /** The directory that holds everything that is created. */
+  readonly directory: string
   /** Called when all nodes are restored. */
   finish(clusterName: string): Promise<void>
   /** Removes everything that was created besides the nodes' data. */
@@ -197,6 +199,7 @@ async function restore(
 
 // Loaded late, so that other commands start quickly. Not where they are needed: beside `using`, tsc leaves `.ts` in the path.
 const restoring = () => import('../../storage/backup/restoring.ts')
+const ownership = () => import('../../storage/directory-owner.ts')
 const etcdModules = () =>
   Promise.all([
     import('../../storage/etcd-snapshot/reading.ts'),
@@ -340,6 +343,8 @@ async function fill(
   { stderr }: CliContext,
 ): Promise<Outcome & { clusterName: string }> {
   const { discardRestored } = await restoring()
+  const { giveTo, otherOwnerOf } = await ownership()
+  const owner = otherOwnerOf(plan.directory)
   const begun: string[] = []
   try {
     using progress = showProgress(stderr, 'Restoring', origin.size)
@@ -355,6 +360,7 @@ async function fill(
     }
     const outcome = await origin.restore(cluster, progress)
     await plan.finish(clusterName)
+    giveTo(owner, plan.directory)
     return { ...outcome, clusterName }
   } catch (error) {
     for (const directory of begun) await discardRestored(directory)
@@ -382,6 +388,7 @@ async function planLocal(flags: RestoreFlags, self: readonly string[]): Promise<
     throw new UsageError(`${dir} cannot be used: ${(error as Error).message}`)
   }
   return {
+    directory: dir,
     members: nodes.map(({ id }) => id),
     nodes,
     advice: `Start it:\n  npx balsa cluster start --dir ${quote(flags.dir)}`,
@@ -413,6 +420,7 @@ async function planNode({ node, data, members, clusterName, nodes, moment }: Res
   if (!members.includes(node)) throw new UsageError(`${node} is not one of the members ${members.join(', ')}`)
   const directory = await EmptyDirectory.take(data)
   return {
+    directory: directory.path,
     members,
     nodes: [{ id: node, directory: directory.path }],
     advice:
@@ -435,9 +443,6 @@ function removeEmpty(directory: string): void {
 function newName(name: string): string {
   return `${name.replace(/-r[0-9a-f]{8}$/, '')}-r${randomBytes(4).toString('hex')}`
 }
-
-/** File systems create this at their root. A directory that has only this counts as empty. */
-const LOST_AND_FOUND = 'lost+found'
 
 /** A directory for a command to fill: a new one, or an existing empty one. It may be a mount point or a link. */
 class EmptyDirectory {
@@ -464,7 +469,7 @@ class EmptyDirectory {
     let made: string | undefined
     try {
       made = makePrivateDirectory(real)
-      names = readdirSync(real).filter((found) => found !== LOST_AND_FOUND)
+      names = readdirSync(real).filter(countsAsData)
       accessSync(real, constants.W_OK | constants.X_OK)
     } catch (error) {
       throw new UsageError(`${path} cannot be used: ${(error as Error).message}`)

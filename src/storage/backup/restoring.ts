@@ -24,14 +24,12 @@ import { Mark, MARK_FILE } from '../log/mark.ts'
 import { convertState, READING, sortingFor } from '../migration/conversion.ts'
 import { NodeDisk, TEMPORARY } from '../node-disk.ts'
 import { PeersFile, PEERS_FILE } from '../peers-file.ts'
+import { countsAsData } from '../private-directory.ts'
 import type { SnapshotMeta } from '../snapshot/snapshot.ts'
 import { STATE } from '../state/state-directories.ts'
 import { BACKUP_WITH_PACKS, type BackupFileHead } from './format.ts'
 import { readBackup, type BackupSummary } from './content.ts'
 import { type LaterChanges, replayChanges } from './replaying.ts'
-
-/** File systems create this folder at their root. A directory that contains only this counts as empty. */
-const LOST_AND_FOUND = 'lost+found'
 
 /** The contents of the backup, and the revision at which the new cluster begins. */
 export interface Restored extends BackupSummary {
@@ -208,7 +206,7 @@ export async function discardRestored(directory: string): Promise<void> {
 }
 
 async function emptyDisk(disk: Disk): Promise<Disk> {
-  const found = (await disk.list()).find((name) => name !== LOST_AND_FOUND)
+  const found = (await disk.list()).find(countsAsData)
   if (found === undefined) return disk
   throw new WrongDirectoryError(
     `${disk.path} is not empty (it has ${found}). A backup can only be restored into a new or empty directory: ` +

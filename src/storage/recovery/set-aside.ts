@@ -1,0 +1,58 @@
+import { existsSync } from 'node:fs'
+import { chmod, chown, mkdir, readdir, realpath, rename, stat } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { WrongDirectoryError } from '../../errors.ts'
+import { LOG } from '../data-directory.ts'
+import { giveTo, isNodeDirectory, otherOwnerOf } from '../directory-owner.ts'
+import { IDENTITY_FILE } from '../identity.ts'
+import { syncDirectory } from '../node-disk.ts'
+import { countsAsData, SET_ASIDE } from '../private-directory.ts'
+
+/** The ways in which renaming fails for a mount point, or in a parent directory that is not ours. */
+const CANNOT_RENAME = Object.freeze(['EBUSY', 'EXDEV', 'EACCES', 'EPERM', 'EROFS'])
+
+/**
+ * Moves a stopped node's data out of the way, and leaves an empty directory with the same owner and mode. If the path is a
+ * link, as under systemd, this applies to its target. Returns the new place of the data: beside the directory, or inside it if
+ * it cannot be renamed. Throws WrongDirectoryError if it is not a node's.
+ */
+export async function setDirectoryAside(path: string): Promise<string> {
+  const directory = await realpath(path)
+  if (!isNodeDirectory(directory)) throw new WrongDirectoryError(`${path} is not a node's data directory`)
+  const { mode, uid, gid } = await stat(directory)
+  giveTo(otherOwnerOf(directory), directory)
+  const aside = unusedPath(`${directory}.${SET_ASIDE}`)
+  try {
+    await rename(directory, aside)
+  } catch (error) {
+    if (!CANNOT_RENAME.includes((error as NodeJS.ErrnoException).code ?? '')) throw error
+    return moveInside(directory)
+  }
+  await mkdir(directory, { mode: 0o700 })
+  if (process.geteuid?.() === 0) await chown(directory, uid, gid)
+  await chmod(directory, mode)
+  await syncDirectory(dirname(directory))
+  return aside
+}
+
+/**
+ * This is not atomic. A node refuses to start with an identity but no log, or a used log but no identity. So one of the two
+ * goes first and the other last, and an interrupted move can only be repeated.
+ */
+async function moveInside(directory: string): Promise<string> {
+  const names = (await readdir(directory)).filter(countsAsData)
+  const last = names.includes(IDENTITY_FILE) ? IDENTITY_FILE : LOG
+  const rank = (name: string): number => (name === last ? 2 : name === LOG ? 0 : 1)
+  const aside = unusedPath(join(directory, SET_ASIDE))
+  await mkdir(aside, { mode: 0o700 })
+  for (const name of names.sort((a, b) => rank(a) - rank(b))) {
+    await rename(join(directory, name), join(aside, name))
+    await syncDirectory(aside)
+    await syncDirectory(directory)
+  }
+  return aside
+}
+
+function unusedPath(stem: string): string {
+  for (let number = 1; ; number++) if (!existsSync(`${stem}${number}`)) return `${stem}${number}`
+}
