@@ -1,5 +1,8 @@
+import { randomUUID } from 'node:crypto'
 import { createReadStream } from 'node:fs'
-import { stat } from 'node:fs/promises'
+import { type FileHandle, open, stat, unlink, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import type { BackupSummary } from '../storage/backup/content.ts'
 import type { CliContext } from './context.ts'
 import { UsageError } from './failure.ts'
@@ -66,6 +69,50 @@ async function* until(
     }
   } finally {
     void pieces.return?.()
+  }
+}
+
+/** Reads at least `count` bytes, unless the source ends before. The source that it returns still has them. */
+export async function peek(
+  source: BackupSource,
+  count: number,
+): Promise<{ start: Buffer; source: BackupSource & AsyncDisposable }> {
+  const pieces = source.bytes[Symbol.asyncIterator]()
+  const close = async () => void (await pieces.return?.())
+  let start = Buffer.alloc(0)
+  while (start.length < count) {
+    const next = await pieces.next()
+    if (next.done === true) break
+    start = Buffer.concat([start, next.value])
+  }
+  async function* bytes(): AsyncGenerator<Uint8Array> {
+    try {
+      yield start
+      yield* { [Symbol.asyncIterator]: () => pieces }
+    } finally {
+      await close()
+    }
+  }
+  return { start, source: { ...source, bytes: bytes(), [Symbol.asyncDispose]: close } }
+}
+
+/** Opens a source for reading in any order. One that is piped or decompressed is copied to a temporary file. */
+export async function openSeekable({ name, size, bytes }: BackupSource): Promise<FileHandle> {
+  if (size > 0) return open(name)
+  const path = join(tmpdir(), `balsa-${randomUUID()}`)
+  let file: FileHandle | undefined
+  try {
+    file = await open(path, 'wx+', 0o600)
+    // Without a name, the copy goes with the process, however that ends.
+    await unlink(path)
+    await writeFile(file, bytes)
+    return file
+  } catch (error) {
+    await file?.close()
+    if (!(error instanceof Error && 'syscall' in error)) throw error
+    throw new UsageError(
+      `${name} cannot be copied to ${tmpdir()}: ${error.message}. Name an uncompressed file, or set TMPDIR`,
+    )
   }
 }
 

@@ -6,6 +6,7 @@ import { EtcdSnapshotWriter } from '../storage/etcd-snapshot/writer.ts'
 import { counted, openBackupFile } from './backup-file.ts'
 import type { BackupTarget } from './backup-target.ts'
 import { type CliContext, write } from './context.ts'
+import { decompressed } from './decompression.ts'
 import { UsageError } from './failure.ts'
 import { checkComplete, type IncompleteFlag } from './incomplete-copy.ts'
 import { showProgress } from './progress.ts'
@@ -44,7 +45,7 @@ export function convertStream(
 export function convertFile(path: string, conversion: Conversion): Promise<BackupSummary> {
   const { context, signal } = conversion
   return convert(conversion, async (writer) => {
-    const { name, size, bytes } = await openBackupFile(path, context, signal)
+    const { name, size, bytes } = await decompressed(await openBackupFile(path, context, signal), signal)
     using progress = showProgress(context.stderr, 'Converting', size)
     const source = counted(bytes, (count) => progress.at(count))
     return await readBackup(source, {

@@ -1,54 +1,14 @@
-import { randomUUID } from 'node:crypto'
-import { type FileHandle, open, unlink, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import type { EtcdRestoring } from '../storage/backup/restoring.ts'
 import { BOLT_START, isBolt } from '../storage/etcd-snapshot/bolt-reader.ts'
 import type { EtcdSnapshot } from '../storage/etcd-snapshot/reading.ts'
-import type { BackupSource } from './backup-file.ts'
-import { UsageError } from './failure.ts'
+import { type BackupSource, peek } from './backup-file.ts'
 
 /** Tells a snapshot of etcd from a backup by its first bytes. The source that it returns still has them. */
 export async function recognize(
-  source: BackupSource,
+  given: BackupSource,
 ): Promise<BackupSource & AsyncDisposable & { readonly isEtcd: boolean }> {
-  const pieces = source.bytes[Symbol.asyncIterator]()
-  let start = Buffer.alloc(0)
-  while (start.length < BOLT_START) {
-    const next = await pieces.next()
-    if (next.done === true) break
-    start = Buffer.concat([start, next.value])
-  }
-  async function* bytes(): AsyncGenerator<Uint8Array> {
-    yield start
-    yield* { [Symbol.asyncIterator]: () => pieces }
-  }
-  return {
-    ...source,
-    bytes: bytes(),
-    isEtcd: isBolt(start),
-    [Symbol.asyncDispose]: async () => void (await pieces.return?.()),
-  }
-}
-
-/** Opens a snapshot for reading in any order. One that comes through a pipe is copied to a temporary file. */
-export async function openSeekable({ name, size, bytes }: BackupSource): Promise<FileHandle> {
-  if (size > 0) return open(name)
-  const path = join(tmpdir(), `balsa-${randomUUID()}`)
-  let file: FileHandle | undefined
-  try {
-    file = await open(path, 'wx+', 0o600)
-    // Without a name, the copy goes with the process, however that ends.
-    await unlink(path)
-    await writeFile(file, bytes)
-    return file
-  } catch (error) {
-    await file?.close()
-    if (!(error instanceof Error && 'syscall' in error)) throw error
-    throw new UsageError(
-      `${name} cannot be copied to ${tmpdir()}: ${error.message}. Name a file, or set TMPDIR`,
-    )
-  }
+  const { start, source } = await peek(given, BOLT_START)
+  return { ...source, isEtcd: isBolt(start) }
 }
 
 /** Describes a snapshot that was restored with these rights, for people and for `--json`. */
@@ -56,7 +16,7 @@ export function describeSnapshot(
   snapshot: EtcdSnapshot,
   rights: EtcdRestoring['rights']['table'],
 ): { words: string; json: object; warnings: string[] } {
-  const { revision, compactedRevision, present, leases, users, authEnabled, sha256 } = snapshot
+  const { revision, compactedRevision, present, leases, users, authEnabled, sha256, hasChecksum } = snapshot
   const counts = {
     keys: present.length,
     leases: leases.length,
@@ -73,6 +33,9 @@ export function describeSnapshot(
   const warning =
     "etcd's passwords cannot be carried over. Once the cluster runs, set them with `balsa user password NAME -` for " +
     needPassword.map((name) => JSON.stringify(name)).join(', ')
+  const unchecked =
+    `${snapshot.name} has no checksum, like etcd's member/snap/db, so damage to its values cannot be detected. ` +
+    'It may lack the last writes, which etcd keeps in its WAL, and is consistent only if etcd was stopped when it was copied.'
   return {
     words: `a snapshot of etcd at revision ${revision}: ${counted.join(', ')}`,
     json: {
@@ -83,8 +46,9 @@ export function describeSnapshot(
         authEnabled,
         needPassword,
         sha256: sha256.toString('hex'),
+        hasChecksum,
       },
     },
-    warnings: needPassword.length === 0 ? [] : [warning],
+    warnings: [...(hasChecksum ? [] : [unchecked]), ...(needPassword.length === 0 ? [] : [warning])],
   }
 }

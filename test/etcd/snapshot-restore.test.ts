@@ -4,7 +4,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
-import { gunzipSync } from 'node:zlib'
+import { gunzipSync, gzipSync } from 'node:zlib'
 import { systemClock } from '../../src/clock.ts'
 import { KvStateMachine } from '../../src/kv/state-machine.ts'
 import { FIRST_STATE } from '../../src/storage/data-directory.ts'
@@ -15,6 +15,7 @@ import { LiveCluster, startLiveNode } from '../support/live-cluster.ts'
 import { run } from '../support/programs.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { until } from '../support/until.ts'
+import { zipOf } from '../support/zip.ts'
 import { byGrpc, withToken } from './support/etcd-client.ts'
 
 const b = (text: string): string => Buffer.from(text).toString('base64')
@@ -143,8 +144,53 @@ describe('restoring a snapshot of etcd', () => {
   })
 
   const whole = recorded('3.7')
+  const database = whole.subarray(0, -32)
+  const zipped = zipOf({ db: database })
+
+  it('restores the same state from the database file, with a warning, and from gzip and zip', async () => {
+    const states = []
+    const inFolder = zipOf({
+      'etcd/': Buffer.alloc(0),
+      'etcd/snapshot': whole,
+      '__MACOSX/etcd/._snapshot': Buffer.of(1),
+    })
+    for (const [stdin, isWarned] of [
+      [whole, false],
+      [database, true],
+      [gzipSync(whole), false],
+      [inFolder, false],
+      [zipped, true],
+    ] as const) {
+      for (const file of [saved(stdin), '-']) {
+        const data = temporaryFolder()
+        const args = ['restore', file, ...PASSWORD, ...member('n1', 'n1,n2', data)]
+        const { exitCode, errors } = await balsaIn(realWorld({ stdin }), ...args)
+        assert.equal(exitCode, 0, errors)
+        assert.equal(errors.includes('has no checksum'), isWarned)
+        states.push(await stateIn(data))
+      }
+    }
+    for (const state of states) assert.deepEqual(state, states[0])
+  })
+
+  /** The zip file with other bytes in a field of its index. */
+  function zipWith(offset: number, ...bytes: number[]): Buffer {
+    const zip = Buffer.from(zipped)
+    zip.set(bytes, zip.lastIndexOf('PK\x01\x02') + offset)
+    return zip
+  }
+
   for (const [what, bytes, flags, exitCode, message] of [
     ['a cut file', whole.subarray(0, 16_384), PASSWORD, 4, /cut off/],
+    ['a file cut within its hash', whole.subarray(0, -1), PASSWORD, 4, /cut off/],
+    ['a cut gzip file', gzipSync(whole).subarray(0, -4), PASSWORD, 4, /incomplete gzip file/],
+    ['a cut zip file', zipped.subarray(0, -30), PASSWORD, 4, /incomplete zip file/],
+    ['damage in a zip file', Buffer.from(zipped).fill(255, 32, 64), PASSWORD, 4, /incomplete zip file/],
+    ['a wrong checksum in a zip file', zipWith(16, 0, 0, 0, 0), PASSWORD, 4, /CRC-32/],
+    ['a zip file that understates its size', zipWith(24, 0, 1, 0, 0), PASSWORD, 4, /too many bytes/],
+    ['an encrypted zip file', zipWith(8, 1), PASSWORD, 2, /is encrypted/],
+    ['a zip file with two files', zipOf({ a: whole, b: whole }), PASSWORD, 2, /more than one file/],
+    ['an empty zip file', zipOf({}), PASSWORD, 2, /no file in it/],
     ['changed bytes', Buffer.from(whole).fill(7, 9000, 9004), PASSWORD, 4, /SHA-256 is wrong/],
     ["another program's database", altered('meta', 'mete'), PASSWORD, 4, /another program/],
     ['a tree out of order', altered('lease', 'zease'), PASSWORD, 4, /out of order/],

@@ -9,6 +9,7 @@ import { counted, openBackupFile, summaryJson, summaryWords } from '../backup-fi
 import { askForBackup } from '../backup-source.ts'
 import { openBackupTarget, type BackupTarget } from '../backup-target.ts'
 import { write, type CliContext, type Invocation } from '../context.ts'
+import { decompressed } from '../decompression.ts'
 import { UsageError } from '../failure.ts'
 import { globalOptions } from '../global-options.ts'
 import {
@@ -160,7 +161,7 @@ async function verifyFile(file: string, command: Command, invocation: Invocation
   const { nowhere } = await import('../../storage/snapshot/builder.ts')
   const { context } = invocation
   const { json } = globalOptions(command, context.env)
-  const { name, size, bytes } = await openBackupFile(file, context)
+  const { name, size, bytes } = await decompressed(await openBackupFile(file, context))
   let summary: BackupSummary
   {
     using progress = showProgress(context.stderr, 'Verifying', size)

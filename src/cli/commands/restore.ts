@@ -17,7 +17,14 @@ import {
   openTimeline,
   reporting,
 } from '../archive-source.ts'
-import { type BackupSource, counted, openBackupFile, summaryJson, summaryWords } from '../backup-file.ts'
+import {
+  type BackupSource,
+  counted,
+  openBackupFile,
+  openSeekable,
+  summaryJson,
+  summaryWords,
+} from '../backup-file.ts'
 import {
   fileEntry,
   markUnfinished,
@@ -28,8 +35,9 @@ import {
 import { DEFAULT_BASE_PORT, DEFAULT_NODES, layoutCluster } from '../cluster/layout.ts'
 import { quote } from '../shell-words.ts'
 import { write, type CliContext, type Invocation } from '../context.ts'
+import { decompressed } from '../decompression.ts'
 import { parseDirectory, parseRevision, wholeNumber } from '../option-values.ts'
-import { describeSnapshot, openSeekable, recognize } from '../etcd-snapshot-file.ts'
+import { describeSnapshot, recognize } from '../etcd-snapshot-file.ts'
 import { UsageError } from '../failure.ts'
 import { resolveLink, syncPath } from '../files.ts'
 import { globalOptions } from '../global-options.ts'
@@ -92,7 +100,7 @@ export function addRestore(program: Command, invocation: Invocation): void {
     .description('make a new cluster from a backup or an archive: all nodes on this machine, or one node')
     .argument(
       '<file>',
-      'what `balsa backup` or `etcdctl snapshot save` wrote (- is standard input), or an archive: s3://bucket/path or a folder',
+      "a backup, an etcd snapshot or etcd's member/snap/db, optionally in gzip or zip (- is standard input); or an archive: s3://bucket/path or a directory",
     )
     .addOption(
       new Option('--dir <dir>', 'a new or empty directory, for `balsa cluster start --dir`').argParser(
@@ -189,7 +197,7 @@ async function restore(
     const flag = (['at', 'revision', 'base', 'moment'] as const).find((flag) => flags[flag] !== undefined)
     if (flag !== undefined)
       throw new UsageError(`--${flag} needs an archive: ${opened.name} is a backup, which holds one moment`)
-    await using source = await recognize(opened)
+    await using source = await recognize(await decompressed(opened, signal))
     if (!source.isEtcd) return await restoreFrom(fromBackup(source, flags))
     await using handle = await openSeekable(source)
     const etcd = { handle, name: source.name, isFinal: flags.final === true, rootPassword }

@@ -58,7 +58,8 @@ export class BoltReader {
     if (meta === undefined || this.#pageSize < SMALLEST_PAGE)
       throw new MalformedError('it has no valid meta page')
     this.#pages = pageId(meta, MetaField.Pages)
-    if (this.#pages * this.#pageSize > size) throw new MalformedError('some of its pages are missing')
+    if (this.#pages * this.#pageSize > size)
+      throw new MalformedError('some of its pages are missing, so it was cut off')
     for (const { key, value, isBucket } of this.#tree(this.#page(pageId(meta, MetaField.Root)))) {
       if (!isBucket || value.length < BUCKET_HEADER)
         throw new MalformedError('its list of buckets is damaged')

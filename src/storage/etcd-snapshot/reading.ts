@@ -25,7 +25,10 @@ import {
 export interface EtcdSnapshot extends History {
   /** For messages. */
   readonly name: string
+  /** The hash of its pages. */
   readonly sha256: Buffer
+  /** False if the file does not state that hash, like `member/snap/db`. Then only its structure was checked. */
+  readonly hasChecksum: boolean
   readonly compactedRevision: number
   readonly leases: readonly StoredLease[]
   readonly users: readonly StoredUser[]
@@ -62,8 +65,8 @@ const TURN_BYTES = 1024 * 1024
 const SECTOR = 512
 
 /**
- * Checks a file of `etcdctl snapshot save`. Keeps the names of its keys in memory meanwhile, but neither values nor history.
- * Throws DamagedDataError.
+ * Checks a file of `etcdctl snapshot save`, or etcd's database file. Keeps the names of its keys in memory meanwhile, but
+ * neither values nor history. Throws DamagedDataError.
  */
 export async function readEtcdSnapshot(
   file: FileHandle,
@@ -72,9 +75,15 @@ export async function readEtcdSnapshot(
 ): Promise<EtcdSnapshot> {
   try {
     const { size } = await file.stat()
+    const hasChecksum = size % SECTOR === HASH_BYTES
+    if (!hasChecksum && size % SECTOR !== 0)
+      throw new MalformedError('it ends with neither a SHA-256 nor a whole page, so it was cut off')
+    const end = hasChecksum ? size - HASH_BYTES : size
     // Each of the two passes counts as half of the file.
-    const sha256 = await checkedHash(file, size, (bytes) => report(bytes / 2))
-    const bolt = new BoltReader(file.fd, size - HASH_BYTES)
+    const sha256 = await hashOf(file, end, (bytes) => report(bytes / 2))
+    const { buffer: stated } = await file.read(Buffer.alloc(HASH_BYTES), 0, HASH_BYTES, end)
+    if (hasChecksum && !sha256.equals(stated)) throw new MalformedError('its SHA-256 is wrong')
+    const bolt = new BoltReader(file.fd, end)
     if (!bolt.has('key') || !bolt.has('meta'))
       throw new MalformedError('it is the database of another program')
     // etcd finishes an interrupted compaction when it starts.
@@ -87,6 +96,7 @@ export async function readEtcdSnapshot(
       ...(await checkedHistory(bolt, compactedRevision, (bytes) => report((size + bytes) / 2))),
       name,
       sha256,
+      hasChecksum,
       compactedRevision,
       leases,
       users: Array.from(bolt.entries('authUsers'), ({ value }) => storedUser.decode(value)),
@@ -109,12 +119,7 @@ export async function readEtcdSnapshot(
   }
 }
 
-async function checkedHash(file: FileHandle, size: number, report: Report): Promise<Buffer> {
-  if (size % SECTOR !== HASH_BYTES)
-    throw new MalformedError(
-      'it does not end with a SHA-256, so it was cut off or copied from a data directory',
-    )
-  const end = size - HASH_BYTES
+async function hashOf(file: FileHandle, end: number, report: Report): Promise<Buffer> {
   const hash = createHash('sha256')
   const piece = Buffer.allocUnsafe(TURN_BYTES)
   for (let at = 0; at < end;) {
@@ -123,9 +128,7 @@ async function checkedHash(file: FileHandle, size: number, report: Report): Prom
     hash.update(piece.subarray(0, bytesRead))
     report((at += bytesRead))
   }
-  const { buffer } = await file.read(Buffer.alloc(HASH_BYTES), 0, HASH_BYTES, end)
-  if (!hash.digest().equals(buffer)) throw new MalformedError('its SHA-256 is wrong')
-  return buffer
+  return hash.digest()
 }
 
 async function checkedHistory(bolt: BoltReader, compactedRevision: number, report: Report): Promise<History> {
