@@ -1,6 +1,8 @@
 import { Option } from 'commander'
-import type { Mirroring } from '../wire/mirroring.ts'
+import type { SnapshotMeta } from '../storage/snapshot/snapshot.ts'
 import { IncompleteCopyError } from './failure.ts'
+
+type Mirroring = SnapshotMeta['mirroring']
 
 /** The flag that accepts a standby's incomplete copy, which may be the last copy of anything. */
 export interface IncompleteFlag {

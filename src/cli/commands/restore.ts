@@ -6,7 +6,7 @@ import { Option, type Command } from 'commander'
 import type { Moment, Timeline } from '../../archive/reader/timeline.ts'
 import { systemClock } from '../../clock.ts'
 import type { NewCluster } from '../../storage/backup/restoring.ts'
-import type { Mirroring } from '../../wire/mirroring.ts'
+import type { SnapshotMeta } from '../../storage/snapshot/snapshot.ts'
 import {
   addMomentOptions,
   chooseMoment,
@@ -231,14 +231,14 @@ function fromBackup({ name, size, bytes }: BackupSource, flags: RestoreFlags): O
         revision: restored.revision,
         words: summaryWords(restored),
         json: { backup: summaryJson(restored) },
-        warnings: warningsAbout(restored.meta.mirroring),
+        warnings: warningsAbout(restored.meta),
       }
     },
   }
 }
 
 /** Says what the old cluster did that the new one does not. */
-function warningsAbout(mirroring: Mirroring): string[] {
+function warningsAbout({ mirroring }: SnapshotMeta): string[] {
   const { archive, following } = mirroring
   return [
     incompleteWarning(mirroring, 'the new cluster'),
@@ -325,7 +325,7 @@ async function fromArchive(
         revision,
         words: `cluster "${head.clusterName}" at ${words}`,
         json: { archive: momentJson(timeline, moment, flags) },
-        warnings: warningsAbout(meta.mirroring),
+        warnings: warningsAbout(meta),
       }
     },
   }
