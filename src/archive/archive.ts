@@ -1,7 +1,8 @@
 import { randomBytes } from 'node:crypto'
 import { posix } from 'node:path'
 import { DamagedDataError } from '../errors.ts'
-import { damagedBackup } from '../storage/backup/format.ts'
+import { decodeMeta, type Meta } from '../kv/layout.ts'
+import { damagedBackup, partsOf } from '../storage/backup/format.ts'
 import type { RevisionRecord } from '../wire/revision-record.ts'
 import {
   baseName,
@@ -65,6 +66,14 @@ export class Archive {
       if (!String((error as NodeJS.ErrnoException).code).startsWith('Z_')) throw error
       throw damagedBackup(`${this.store.location}/${name}`, 'it cannot be decompressed', error)
     }
+  }
+
+  /** Reads only the metadata of a base. Throws DamagedDataError. */
+  async metaOf(base: Base): Promise<Meta> {
+    const name = `${this.store.location}/${base.name}`
+    for await (const part of partsOf(this.readBase(base), name))
+      if (part.type === 'head') return decodeMeta(Buffer.from(part.head.meta, 'base64'))
+    throw damagedBackup(name, 'it has no head')
   }
 
   /** Stores all records of a span, in order. Readers hold a compressed segment in memory: keep it to some MiB. */

@@ -1,4 +1,4 @@
-import { revisionRecord, type RevisionRecord } from '../wire/revision-record.ts'
+import { hasChanges, hasEvent, revisionRecord, type RevisionRecord } from '../wire/revision-record.ts'
 import type { Segment } from './catalog.ts'
 
 interface Cursor {
@@ -37,28 +37,35 @@ export async function* revisionsIn(
 }
 
 /**
- * Unites the copies of a revision. They agree on its changes. But only one writer may have known the time, and each notices
- * changes of leases and rights at a moment of its own, so those of all copies are kept.
+ * Unites the copies of a revision. They agree on its changes and on numbered events, but only one writer may have known their
+ * times. Events without a number are all kept, in the order of their times.
  */
 function united(copies: readonly RevisionRecord[][]): RevisionRecord[] {
   const candidates = copies.map((copy) => copy.filter(hasChanges)).filter((parts) => parts.length > 0)
   const parts = candidates.find(([first]) => first!.timeMs !== undefined) ?? candidates[0] ?? []
   const others = new Map<string, { readonly other: RevisionRecord; readonly timeMs: number }>()
+  const numbered = new Map<number, RevisionRecord>()
+  let promotion: RevisionRecord | undefined
   let latestMs = 0
   for (const record of copies.flat()) {
     // A record without a time stays behind those that were written before it. Else older rights would replace it.
-    const { leases, endedLeases, rights, timeMs = latestMs } = record
+    const { sequence, timeMs = latestMs } = record
     latestMs = Math.max(latestMs, timeMs)
-    if (hasChanges(record) && leases.length + endedLeases.length === 0 && rights === undefined) continue
-    const other = withoutChanges(record)
-    others.set(identityOf(other), { other, timeMs })
+    if (record.promotedTo !== undefined) promotion = record
+    else if (sequence !== undefined) {
+      if (!hasChanges(record) && numbered.get(sequence)?.timeMs === undefined) numbered.set(sequence, record)
+    } else if (!hasChanges(record) || hasEvent(record)) {
+      const other = withoutChanges(record)
+      others.set(identityOf(other), { other, timeMs })
+    }
   }
   if (others.size > 0) for (const part of parts) others.delete(identityOf(withoutChanges(part)))
-  return [...parts, ...[...others.values()].sort((a, b) => a.timeMs - b.timeMs).map(({ other }) => other)]
-}
-
-function hasChanges(record: RevisionRecord): boolean {
-  return record.changes.length > 0 || record.offset > 0 || record.more
+  return [
+    ...parts,
+    ...[...others.values()].sort((a, b) => a.timeMs - b.timeMs).map(({ other }) => other),
+    ...[...numbered.values()].sort((a, b) => a.sequence! - b.sequence!),
+    ...(promotion ? [promotion] : []),
+  ]
 }
 
 function withoutChanges(record: RevisionRecord): RevisionRecord {

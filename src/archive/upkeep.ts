@@ -1,8 +1,9 @@
 import { DamagedDataError } from '../errors.ts'
+import { Level } from '../kv/feature-level.ts'
 import { partsOf } from '../storage/backup/format.ts'
 import type { RevisionRecord } from '../wire/revision-record.ts'
 import type { Archive } from './archive.ts'
-import type { Catalog, Segment } from './catalog.ts'
+import type { Base, Catalog, Segment } from './catalog.ts'
 import { revisionsIn } from './overlaps.ts'
 import { MissingObjectError } from './stores/object-store.ts'
 
@@ -82,13 +83,13 @@ export async function prune(archive: Archive, nowMs: number, keepMs: number): Pr
   const old = bases.slice(0, young === -1 ? undefined : young)
   const kept = old.pop()
   if (kept === undefined) return
-  const isReplaced = ({ last, timeMs }: Segment): boolean =>
-    last < kept.revision || (last === kept.revision && timeMs < kept.timeMs)
   // Bases go first, so that a crash leaves none without its changes.
-  const needless = [...old, ...segments.filter(isReplaced)]
-  if (needless.length === 0) return
-  const parts = partsOf(archive.readBase(kept), `${archive.store.location}/${kept.name}`)
+  const needless = [...old, ...segments.filter(({ last }) => last < kept.revision)]
   try {
+    const ending = segments.filter(({ last, timeMs }) => last === kept.revision && timeMs < kept.timeMs)
+    for await (const segment of replacedBy(archive, kept, ending)) needless.push(segment)
+    if (needless.length === 0) return
+    const parts = partsOf(archive.readBase(kept), `${archive.store.location}/${kept.name}`)
     while (!(await parts.next()).done);
   } catch (error) {
     // Another writer has pruned further.
@@ -96,4 +97,28 @@ export async function prune(archive: Archive, nowMs: number, keepMs: number): Pr
     throw error
   }
   for (const { name } of needless) await archive.store.delete(name)
+}
+
+/**
+ * Of the segments that end at the revision of a base, finds those whose events it has. Times do not tell: an event can come between
+ * the snapshot and the time of its base, and leaders' clocks differ.
+ */
+async function* replacedBy(
+  archive: Archive,
+  base: Base,
+  segments: readonly Segment[],
+): AsyncGenerator<Segment> {
+  if (segments.length === 0) return
+  const { featureLevel, mirroring } = await archive.metaOf(base)
+  if (featureLevel < Level.Identity) return
+  for (const segment of segments) {
+    let last = 0
+    try {
+      for await (const { sequence = 0 } of archive.readSegment(segment)) last = Math.max(last, sequence)
+    } catch (error) {
+      // No restore could use it.
+      if (!(error instanceof DamagedDataError)) throw error
+    }
+    if (last <= mirroring.events.count) yield segment
+  }
 }

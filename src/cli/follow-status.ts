@@ -16,10 +16,11 @@ export function followInWords({
   sourceRevision,
   lagMs,
   error,
+  stopped,
 }: FollowStatus): string {
   const what = prefix === '' ? source : `${JSON.stringify(prefix)} of ${source}`
   const lag =
     sourceRevision === 0 ? 'no news from there yet' : `at most ${(lagMs / 1000).toFixed(1)} s behind`
   const progress = copying ? 'the copy is incomplete' : `revision ${revision}, ${lag}`
-  return `Read-only, following ${what}: ${progress}.${error && ` Stalled: ${error}`}`
+  return `Read-only, following ${what}: ${progress}.${error && ` ${stopped ? 'Stopped' : 'Stalled'}: ${error}`}`
 }

@@ -1,7 +1,8 @@
 import { type BalsaClient, clusterOf } from '../client/client.ts'
-import type { Change, Entry } from '../client/results.ts'
+import type { Entry } from '../client/results.ts'
 import type { Watch } from '../client/watch.ts'
 import type { Clock } from '../clock.ts'
+import { UnavailableError } from '../errors.ts'
 import { MAX_REQUEST_ITEMS } from '../wire/reads.ts'
 import {
   EMPTY_RECORD,
@@ -10,6 +11,7 @@ import {
   type RevisionRecord,
 } from '../wire/revision-record.ts'
 import type { KeyEntry } from '../wire/types.ts'
+import type { WatchEvent } from '../wire/watch.ts'
 import { inBatches } from './batches.ts'
 import type { Head, Source } from './source.ts'
 
@@ -39,6 +41,8 @@ export class BalsaSource implements Source {
 
   async *changesAfter(after: number): AsyncIterable<readonly RevisionRecord[]> {
     const watch = this.#client.watch(this.#range, { fromRevision: after + 1 })
+    // Without an identity, the client would resume at any cluster of the same name, and nobody would verify that one.
+    if (clusterOf(this.#client).identity === undefined) endOnDisconnect(watch)
     try {
       yield* inBatches(recordsOf(watch), after, () => (watch.isOver ? after : watch.revision), this.#clock)
     } finally {
@@ -60,15 +64,31 @@ export class BalsaSource implements Source {
   }
 }
 
+function endOnDisconnect(watch: Watch): void {
+  let wasConnected = false
+  watch.connectionChanged = () => {
+    if (wasConnected && !watch.connected)
+      watch.close(new UnavailableError('the connection to the source was lost'))
+    wasConnected = watch.connected
+  }
+}
+
 async function* recordsOf(watch: Watch): AsyncIterable<RevisionRecord> {
-  for await (const changes of watch.byRevision())
-    yield { ...EMPTY_RECORD, revision: changes[0]!.revision, changes: changes.map(recordedOf) }
+  for await (const events of watch.revisions((event) => event)) {
+    const leases = new Map(events.flatMap(({ lease }) => (lease ? [[lease.id, lease]] : [])))
+    yield {
+      ...EMPTY_RECORD,
+      revision: events[0]!.entry.modRevision,
+      changes: events.map(recordedOf),
+      leases: [...leases.values()],
+    }
+  }
 }
 
 function keyEntryOf({ key, value, createRevision, modRevision, version, lease }: Entry): KeyEntry {
   return { key, value, createRevision, modRevision, version, lease: BigInt(lease ?? 0) }
 }
 
-function recordedOf({ key, entry }: Change): RecordedChange {
-  return entry ? keyEntryOf(entry) : { key, value: undefined, createRevision: 0, version: 0, lease: 0n }
+function recordedOf({ entry }: WatchEvent): RecordedChange {
+  return entry.version > 0 ? entry : { ...entry, value: undefined }
 }

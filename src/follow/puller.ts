@@ -1,27 +1,44 @@
 import type { Logger } from 'pino'
-import { CompactedError, InvalidArgumentError, RestoredError } from '../errors.ts'
+import type { Clock } from '../clock.ts'
+import { CompactedError, UnavailableError } from '../errors.ts'
+import { Level } from '../kv/feature-level.ts'
+import { missingLeases } from '../kv/replay.ts'
 import { isOfSource } from '../kv/standby.ts'
 import type { StateMachine } from '../kv/types.ts'
 import type { Replica } from '../replica/replica.ts'
-import type { Clock } from '../clock.ts'
 import { toError } from '../wire/error-detail.ts'
+import { ancestorsOf } from '../wire/kinship.ts'
 import { LARGEST_REQUEST_BYTES } from '../wire/message-size.ts'
-import type { Following, MirroringChange, MirroringChangeOf } from '../wire/mirroring.ts'
-import { NO_BYTES } from '../wire/protobuf.ts'
-import { keyAfter } from '../wire/range.ts'
+import {
+  type Following,
+  type FollowSettings,
+  type MirroringChange,
+  mirroringChange,
+  type MirroringChangeOf,
+} from '../wire/mirroring.ts'
 import { EMPTY_RECORD, type RecordedLease, revisionRecord } from '../wire/revision-record.ts'
 import type { KeyEntry } from '../wire/types.ts'
 import { BATCH_BYTES, type Head, type Source } from './source.ts'
+import {
+  assertCopyFits,
+  assertOther,
+  checkHead,
+  DivergedError,
+  hasSameKeys,
+  isEqual,
+  paired,
+  sourceIdsOf,
+  unverifiable,
+} from './verification.ts'
 
 /** The most keys in one part of a copy, which is applied in one turn. */
 const PART_KEYS = 2000
-/** The number of keys that are compared to recognise the source. */
-const SAMPLE_KEYS = 100
 /** The interval at which the source is asked for its revision, and for leases that have ended, in milliseconds. */
 const ASK_MS = 1000
 
 interface PullerParts {
   readonly replica: Pick<Replica, 'machine' | 'store'>
+  readonly clusterId: Uint8Array
   readonly source: Source
   readonly clock: Clock
   readonly logger: Logger
@@ -42,37 +59,65 @@ export class Puller {
     this.#parts = parts
   }
 
-  /** Runs until something fails or the source is closed, and rejects with the reason. */
+  /** Runs until something fails or the source is closed, and rejects with the reason: DivergedError if the standby must stop. */
   async run(following: Following): Promise<never> {
-    const { replica, source, logger } = this.#parts
-    const { clusterId } = await recognise(source, replica.machine)
-    if (!isSame(clusterId, following.sourceId))
-      await this.#propose({ ...following, type: 'follow', sourceId: clusterId })
-    if (following.copyingAfter !== undefined) await this.#copy(await this.#head(clusterId))
+    const { logger } = this.#parts
+    const head = await this.#connect(following)
     for (;;) {
       try {
-        await this.#replay(clusterId)
+        await this.#replay(head)
       } catch (error) {
         if (!(error instanceof CompactedError)) throw error
-        const revision = await this.#head(clusterId)
+        // The source has an identity, or the connection over which it was verified still lasts.
+        const revision = await this.#head(head)
         logger.warn({ why: error.message }, 'copying the source again')
         await this.#copy(revision)
       }
     }
   }
 
-  /** The source's revision. Rejects if its endpoints have begun to lead elsewhere. */
-  async #head(clusterId: Uint8Array): Promise<number> {
-    const { replica, source, clock, heard } = this.#parts
+  /** Makes sure that the source continues this store's history, records its ids, and completes the copy. */
+  async #connect(following: Following): Promise<Head> {
+    const { replica, source, clusterId, clock, heard } = this.#parts
+    const { machine } = replica
+    const { revision } = machine
     const at = clock.now()
     const head = await source.head()
-    if (!isSame(head.clusterId, clusterId) || head.revision < replica.machine.revision)
-      throw new RestoredError('the source was restored or replaced')
+    assertOther(head, clusterId)
+    const isProven =
+      revision <= 1 ||
+      checkHead(head, sourceIdsOf(following), revision) ||
+      (await hasSameKeys(source, machine))
+    if (!isProven) {
+      if (!following.mayRecopy) throw unverifiable(revision)
+      await assertCopyFits(source, machine, head.revision)
+    }
+    heard(head.revision, at)
+    // Recorded ids count as proof, so without one they wait until the copy is complete.
+    if (!isProven) await this.#copy(head.revision)
+    const isCopying = isProven && following.copyingAfter !== undefined
+    const after = { ...following, ...settingsFor(head, machine), mayRecopy: isCopying && following.mayRecopy }
+    if (differ(following, after)) await this.#propose({ ...after, type: 'follow' })
+    if (isCopying) await this.#copy(head.revision)
+    return head
+  }
+
+  /** The source's revision. Rejects if it is no longer the one that was verified. */
+  async #head(verified: Head): Promise<number> {
+    const { replica, source, clock, heard } = this.#parts
+    const { revision, mirroring } = replica.machine
+    const at = clock.now()
+    const head = await source.head()
+    checkHead(head, verified, revision)
+    const { following } = mirroring
+    // The source was restored or promoted, or one of the two clusters has reached the feature level `Identity`.
+    if (following !== undefined && differ(following, { ...following, ...settingsFor(head, replica.machine) }))
+      throw new UnavailableError('the ids of the source have changed, so it is verified again')
     heard(head.revision, at)
     return head.revision
   }
 
-  async #replay(clusterId: Uint8Array): Promise<void> {
+  async #replay(verified: Head): Promise<void> {
     const { replica, source, clock } = this.#parts
     let askedAt = clock.now()
     for await (const batch of source.changesAfter(replica.machine.revision)) {
@@ -80,11 +125,15 @@ export class Puller {
       if (huge !== undefined) throw new CompactedError(`revision ${huge.revision} is too large for one entry`)
       const [first, ...rest] = batch
       if (first !== undefined) {
-        const leases = await this.#leasesOf(batch.flatMap(({ changes }) => changes))
+        const undescribed = batch.flatMap(({ changes, leases }) => {
+          const ids = new Set(leases.map(({ id }) => id))
+          return changes.filter(({ lease }) => !ids.has(lease))
+        })
+        const leases = [...(await this.#leasesOf(undescribed)), ...first.leases]
         await this.#propose({ type: 'replay', records: [{ ...first, leases }, ...rest] })
       }
       if (clock.now() - askedAt < ASK_MS) continue
-      await this.#head(clusterId)
+      await this.#head(verified)
       await this.#endLeases()
       this.#parts.advanced()
       askedAt = clock.now()
@@ -113,10 +162,13 @@ export class Puller {
     logger.info({ revision }, 'the copy of the source is complete')
   }
 
-  #leasesOf(changes: readonly { readonly lease: bigint }[]): Promise<RecordedLease[]> {
+  /** Asks for leases that came without a description. A lease keeps its time to live for good, but it may have ended. */
+  async #leasesOf(changes: readonly { readonly lease: bigint }[]): Promise<RecordedLease[]> {
+    const { replica, source } = this.#parts
     const ids = new Set(changes.map(({ lease }) => lease))
     ids.delete(0n)
-    return this.#parts.source.leases([...ids])
+    const living = await source.leases([...ids])
+    return [...living, ...missingLeases(changes, living, replica.machine.leases)]
   }
 
   /** The end of a lease shows in the history only as deletions, so this asks about those that have lost their keys. */
@@ -136,43 +188,27 @@ export class Puller {
 
   async #propose(change: MirroringChange): Promise<void> {
     const result = await this.#parts.replica.store.mirror(change)
-    if ('code' in result) throw toError(result, { write: false })
+    if ('code' in result) {
+      if (change.type === 'replay' && result.code === 'INVALID_ARGUMENT')
+        throw new DivergedError(`has a change that does not fit (${result.message})`)
+      throw toError(result, { write: false })
+    }
     this.#parts.advanced()
   }
 }
 
-/**
- * Resolves to the head of a source that continues the history of this store. Rejects with InvalidArgumentError if it does not: then
- * the standby may have the only copy of some changes, and only an operator may give them up.
- */
-export async function recognise(source: Source, machine: StateMachine): Promise<Head> {
-  const {
-    revision,
-    mirroring: { following },
-  } = machine
-  const head = await source.head()
-  if (following === undefined || revision <= 1) return head
-  const diverged = (why: string): Error =>
-    new InvalidArgumentError(
-      `the source ${why}. This cluster keeps its data: promote it, or follow with a new one`,
-    )
-  const isRestored = head.ancestors.some((id) => isSame(id, following.sourceId))
-  if (!isRestored && !isSame(head.clusterId, following.sourceId))
-    throw diverged('is another cluster than before')
-  if (head.revision < revision) throw diverged(`is back at revision ${head.revision}, before ${revision}`)
-  try {
-    // A cluster that was founded again under the same name has the same id, but other keys.
-    let count = 0
-    for await (const entry of source.entries(revision)) {
-      const hasMoved = machine.revision !== revision || machine.isBusy
-      if (hasMoved || following.copyingAfter !== undefined || ++count > SAMPLE_KEYS) break
-      if (!has(machine, entry)) throw diverged(`has other keys at revision ${revision}`)
-    }
-  } catch (error) {
-    if (!(error instanceof CompactedError)) throw error
-    if (isRestored) throw diverged(`was restored, and does not have revision ${revision}`)
-  }
-  return head
+/** The ids of a source, as far as all nodes of the standby can store them. */
+export function settingsFor(
+  head: Head,
+  { featureLevel }: StateMachine,
+): Pick<FollowSettings, 'sourceAncestors' | 'sourceId' | 'sourceIdentity'> {
+  if (featureLevel < Level.Identity) return { sourceId: head.clusterId }
+  return { sourceId: head.clusterId, sourceIdentity: head.identity, sourceAncestors: ancestorsOf(head) }
+}
+
+function differ(one: FollowSettings, other: FollowSettings): boolean {
+  const encode = (settings: FollowSettings): Buffer => mirroringChange.encode({ ...settings, type: 'follow' })
+  return !encode(one).equals(encode(other))
 }
 
 /** Yields the entries that the store lacks, and adds the keys to `stale` that only the store has. */
@@ -181,19 +217,10 @@ async function* differences(
   machine: StateMachine,
   stale: Uint8Array[],
 ): AsyncIterable<KeyEntry> {
-  const keys = keysOf(machine)
-  let own = keys.next().value
-  for await (const entry of entries) {
-    for (; own !== undefined && Buffer.compare(own, entry.key) <= 0; own = keys.next().value)
-      if (!isSame(own, entry.key)) stale.push(own)
-    if (!has(machine, entry)) yield entry
+  for await (const { own, entry } of paired(entries, machine)) {
+    if (entry === undefined) stale.push(own!.key)
+    else if (!isEqual(own, entry)) yield entry
   }
-  for (; own !== undefined; own = keys.next().value) stale.push(own)
-}
-
-function* keysOf(machine: StateMachine): Generator<Uint8Array, undefined> {
-  let keys = machine.keysFrom(NO_BYTES, PART_KEYS)
-  for (; keys.length > 0; keys = machine.keysFrom(keyAfter(keys.at(-1)!), PART_KEYS)) yield* keys
 }
 
 async function* inParts<Item>(
@@ -209,13 +236,4 @@ async function* inParts<Item>(
     bytes = 0
   }
   if (part.length > 0) yield part
-}
-
-function has(machine: StateMachine, { key, value, modRevision }: KeyEntry): boolean {
-  const own = machine.get(key)
-  return own?.modRevision === modRevision && isSame(own.value, value)
-}
-
-function isSame(one: Uint8Array, other: Uint8Array): boolean {
-  return Buffer.compare(one, other) === 0
 }

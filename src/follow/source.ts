@@ -20,8 +20,9 @@ export interface Source {
   /** All keys as of a revision, in order. */
   entries(revision: number): AsyncIterable<KeyEntry>
   /**
-   * The whole revisions after one, in batches of about BATCH_BYTES at most, without their leases. A record without changes says
-   * that there were none up to its revision. Yields empty batches while nothing happens.
+   * The whole revisions after one, in batches of about BATCH_BYTES at most, with their leases if the source records those.
+   * A record without changes says that there were none up to its revision. Yields empty batches while nothing happens. A source
+   * without an identity must fail when its connection breaks, so that it is verified again.
    */
   changesAfter(revision: number): AsyncIterable<readonly RevisionRecord[]>
   /** The leases among these that have not ended. */

@@ -1,13 +1,22 @@
 import type { Logger } from 'pino'
 import { type Clock, timeOfDay, type Timer } from '../clock.ts'
 import { BalsaError } from '../errors.ts'
+import { Level } from '../kv/feature-level.ts'
+import { revisionAfter, revisionOfNow } from '../kv/succession.ts'
 import type { Replica } from '../replica/replica.ts'
-import { revisionOfNow } from '../storage/state/inherited-state.ts'
 import { type ErrorDetail, invalid, refusal } from '../wire/error-detail.ts'
 import type { FollowRequest, FollowResponse, FollowStatus } from '../wire/follow.ts'
 import type { Following } from '../wire/mirroring.ts'
-import { Puller, recognise } from './puller.ts'
+import { Puller, settingsFor } from './puller.ts'
 import type { Head, Source } from './source.ts'
+import {
+  assertOther,
+  checkHead,
+  DivergedError,
+  hasSameKeys,
+  sourceIdsOf,
+  unverifiable,
+} from './verification.ts'
 
 /** The interval at which a node checks whether it is its turn to pull, in milliseconds. */
 const CHECK_MS = 250
@@ -17,6 +26,8 @@ const IDLE_CHECK_MS = 2000
 const RETRY_MS = 1000
 /** The most answers of the source that are kept to tell the lag. */
 const MOST_HEADS = 4096
+/** `balsa follow` compares this many keys, to refuse a wrong address right away. The puller compares all. */
+const SAMPLE_KEYS = 1000
 
 interface StandbyParts {
   readonly openSource: (source: string, prefix: Uint8Array) => Promise<Source>
@@ -31,6 +42,8 @@ interface Turn {
   readonly name: string
   source?: Source
   error: string
+  /** The reason for a stop, until it is in the log. Below the feature level `Identity`, it is kept only here. */
+  stopped?: string
   sourceRevision: number
   /** Revisions of the source that have not arrived yet, and when it was there. */
   heads: { readonly revision: number; readonly at: number }[]
@@ -69,6 +82,7 @@ export class Standby {
     if (following === undefined || replica.status.role !== 'leader') return null
     const now = clock.now()
     const { sourceRevision = 0, error = '', currentAt = now } = this.#turn ?? {}
+    const stopped = following.stopped ?? this.#turn?.stopped
     return {
       source: following.source,
       prefix: Buffer.from(following.prefix).toString(),
@@ -76,7 +90,8 @@ export class Standby {
       revision,
       sourceRevision: sourceRevision && Math.max(sourceRevision, revision),
       lagMs: Math.round(now - currentAt),
-      error,
+      error: stopped ?? error,
+      stopped: stopped !== undefined,
     }
   }
 
@@ -86,8 +101,8 @@ export class Standby {
     return request.promote ? this.#promote(request) : this.#follow(request)
   }
 
-  async #follow({ source, prefix }: FollowRequest): Promise<FollowResponse | ErrorDetail> {
-    const { replica, clusterId, openSource, logger } = this.#parts
+  async #follow({ source, prefix, recopy = false }: FollowRequest): Promise<FollowResponse | ErrorDetail> {
+    const { replica, openSource, logger } = this.#parts
     // It would stand in the log, and in every status.
     if (source.includes('@')) return invalid(`an address has no user or password: ${CREDENTIALS}`)
     const { archive, following } = replica.machine.mirroring
@@ -100,7 +115,7 @@ export class Standby {
     let head: Head
     try {
       opened = await openSource(source, following?.prefix ?? prefix)
-      head = await recognise(opened, replica.machine)
+      head = await this.#checkSource(opened, recopy)
     } catch (error) {
       const message = `cannot follow ${source}: ${inWords(error)}`
       return error instanceof BalsaError && error.retryable
@@ -109,23 +124,43 @@ export class Standby {
     } finally {
       await opened?.close()
     }
-    // Clients could not tell the two apart, and would take their sessions from one to the other.
-    if (Buffer.compare(head.clusterId, clusterId) === 0)
-      return invalid(
-        `${source} is this cluster, or has the same name and members: start the standby with another --cluster-name`,
-      )
-    const result = await replica.store.mirror({ type: 'follow', source, sourceId: head.clusterId, prefix })
+    // The ids of a source that was known before change only when the puller has verified it.
+    const known = replica.machine.mirroring.following ?? settingsFor(head, replica.machine)
+    const result = await replica.store.mirror({ ...known, type: 'follow', source, prefix, mayRecopy: recopy })
     if ('code' in result) return result
     logger.info({ source }, 'this cluster follows another one, and is read-only')
+    this.#endTurn()
     this.#check()
     return { revision: head.revision, lastRevision: 0 }
   }
 
+  /** A quick check of an address that an operator gave. A mistake there must not stop a standby that works. */
+  async #checkSource(source: Source, mayRecopy: boolean): Promise<Head> {
+    const { replica, clusterId } = this.#parts
+    const { machine } = replica
+    const {
+      revision,
+      mirroring: { following },
+    } = machine
+    const head = await source.head()
+    assertOther(head, clusterId)
+    if (following === undefined || revision <= 1 || checkHead(head, sourceIdsOf(following), revision))
+      return head
+    try {
+      if (!(await hasSameKeys(source, machine, SAMPLE_KEYS)) && !mayRecopy) throw unverifiable(revision)
+    } catch (error) {
+      // A standby that is taking changes cannot be compared. The next connection will do that.
+      if (machine.revision === revision && !machine.isBusy) throw error
+    }
+    return head
+  }
+
   async #promote({ force }: FollowRequest): Promise<FollowResponse | ErrorDetail> {
     const { replica, clock, logger } = this.#parts
+    const reached = Math.max(replica.machine.revision, this.#turn?.sourceRevision ?? 0)
     const result = await replica.store.mirror({
       type: 'promote',
-      firstRevision: revisionOfNow(timeOfDay(clock)) ?? 0,
+      firstRevision: revisionAfter(reached, revisionOfNow(timeOfDay(clock))),
       force,
     })
     if ('code' in result) return result
@@ -170,15 +205,29 @@ export class Standby {
     while (this.#turn === turn) {
       const { following } = replica.machine.mirroring
       try {
-        if (following !== undefined) await this.#pull(turn, following)
+        if (following !== undefined && following.stopped === undefined)
+          await (turn.stopped === undefined
+            ? this.#pull(turn, following)
+            : this.#storeStop(following, turn.stopped))
       } catch (error) {
         if (this.#turn !== turn) return
         const why = inWords(error)
+        if (error instanceof DivergedError) {
+          logger.error({ why }, 'stopped following the source')
+          turn.stopped = why
+          continue
+        }
         if (why !== turn.error) logger.warn({ why }, 'cannot follow the source; trying again')
         turn.error = why
       }
       await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve))
     }
+  }
+
+  /** If the entry is refused or lost, the next round tries again. */
+  async #storeStop({ source }: Following, reason: string): Promise<void> {
+    const { machine, store } = this.#parts.replica
+    if (machine.featureLevel >= Level.Identity) await store.mirror({ type: 'stop', source, reason })
   }
 
   async #pull(turn: Turn, following: Following): Promise<void> {

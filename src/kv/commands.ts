@@ -88,12 +88,13 @@ export class Commands {
     return this.rights.refusalOf(user, needs)
   }
 
-  changeSession(change: SessionChange, index: number): ApplyResult {
+  /** @param id for a session that is opened */
+  changeSession(change: SessionChange, id: number): ApplyResult {
     const denied = this.rights.refusalOf(change.user, NOTHING)
     if (denied !== undefined) return denied
     if (change.type === 'open') {
-      this.#sessions.open(index, change.ttlMs, change.user)
-      return { ...this.done(), session: index }
+      this.#sessions.open(id, change.ttlMs, change.user)
+      return { ...this.done(), session: id }
     }
     if (this.#sessions.close(change.session, change.user)) return this.done()
     return unknownSession(change.session)

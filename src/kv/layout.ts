@@ -11,14 +11,14 @@ import type { RevisionMark } from './history/revision-marks.ts'
 import { type Mirroring, mirroringState, NO_MIRRORING } from '../wire/mirroring.ts'
 
 /**
- * The first byte of each key in the state store: `c` and an id for a client's session, `l` and an id for a lease, `m` for the
- * metadata of the whole state, `r` and a number for a row of changes. Numbers have 8 bytes in big-endian order, so the store sorts
- * them correctly.
+ * The first byte of each key in the state store: `c` and an id for a client's session, `e` and a number for an event that waits
+ * for the archive, `l` and an id for a lease, `m` for the metadata of the whole state, `r` and a number for a row of changes. Numbers
+ * have 8 bytes in big-endian order, so the store sorts them correctly.
  *
  * Rows sort last, and new rows are only appended. Otherwise LevelDB would merge the last table of rows with each new one, and
  * rewrite it every time.
  */
-export const Prefix = { Session: 0x63, Lease: 0x6c, Meta: 0x6d, Row: 0x72 } as const
+export const Prefix = { Session: 0x63, Event: 0x65, Lease: 0x6c, Meta: 0x6d, Row: 0x72 } as const
 
 /** The key of the metadata. */
 export const META_KEY: Uint8Array = Buffer.from([Prefix.Meta])
@@ -28,7 +28,7 @@ export function prefixBytes(prefix: number): Uint8Array {
   return Buffer.from([prefix])
 }
 
-/** The key of a session, a lease or a row. */
+/** The key of a session, an event or a row. */
 export function numberedKey(prefix: number, number: number): Buffer {
   const key = Buffer.allocUnsafe(9)
   key[0] = prefix

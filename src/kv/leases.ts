@@ -1,7 +1,7 @@
 import { prefixBytes, Prefix, damaged, readRecord, sealedRecord } from './layout.ts'
 import type { KvLimits } from './limits.ts'
 import { SetHash, ElementKind } from './set-hash.ts'
-import type { StateChange, StateReader, HeldLease, HeldLeases } from './types.ts'
+import type { StateChange, StateReader, HeldLease } from './types.ts'
 import { type ErrorDetail, invalid, refusal, refusalFor } from '../wire/error-detail.ts'
 import { bytesFieldSize, type Reader, Writer } from '../wire/protobuf.ts'
 import type { RecordedLease } from '../wire/revision-record.ts'
@@ -11,6 +11,9 @@ const KEY_BYTES = 800
 
 /** About how many bytes a lease takes in a checkpoint. */
 const LEASE_BYTES = 32
+
+/** An odd number near 2⁶² divided by the golden ratio. */
+const SPREAD = 0x278dde6e5fd29f05n
 
 /** A key that is about to be put, and the lease that it asks for. */
 export interface LeasePut {
@@ -23,7 +26,10 @@ export interface LeasePut {
  * ends it.
  */
 export class Leases {
-  observer: HeldLeases['observer']
+  /** While it is set, collects the ids of leases that are granted or end, except those that go with their key. */
+  touched: Set<bigint> | undefined
+  /** See `leaseSalt`. */
+  salt: bigint | undefined
   readonly #limits: KvLimits
   readonly #hash = new SetHash()
   readonly #leases = new Map<bigint, Lease>()
@@ -74,7 +80,7 @@ export class Leases {
   /**
    * Grants a lease, or says why not.
    *
-   * @param id 0n: the first free one from the entry's index on
+   * @param id 0n: one that is derived from the entry's index
    * @param index that of the entry
    * @param isOwn it is for one key, and goes with it
    */
@@ -83,7 +89,7 @@ export class Leases {
     if (full !== undefined) return full
     if (this.#leases.has(id)) return refusalFor('LEASE_EXISTS', `lease ${id} exists already`)
     if (ttlMs < 1) return invalid('a lease has a time to live of at least one millisecond')
-    return this.#grantFrom(id === 0n ? BigInt(index) : id, ttlMs, index, isOwn)
+    return this.#grantFrom(id === 0n ? this.#idOf(BigInt(index)) : id, ttlMs, index, isOwn)
   }
 
   /**
@@ -94,7 +100,15 @@ export class Leases {
    * 10,000 steps, nested ones included, so the id stays below 2⁶², and below those of tokens.
    */
   grantInTransaction(ttlMs: number, index: number, ordinal: number): Lease {
-    return this.#grantFrom((BigInt(ordinal) << 48n) + BigInt(index), ttlMs, index, true)
+    return this.#grantFrom(this.#idOf((BigInt(ordinal) << 48n) + BigInt(index)), ttlMs, index, true)
+  }
+
+  /**
+   * Spreads serial numbers over 62 bits, one to one, and differently in each cluster. So an id that was misread, or that comes from
+   * another cluster, names no lease here.
+   */
+  #idOf(serial: bigint): bigint {
+    return this.salt === undefined ? serial : BigInt.asUintN(62, (serial + this.salt) * SPREAD) || 1n
   }
 
   /** The refusal of `count` more leases; undefined if there is room for them. */
@@ -129,7 +143,7 @@ export class Leases {
 
   #add(lease: Lease): void {
     this.#leases.set(lease.id, lease)
-    this.observer?.granted(lease)
+    if (!lease.isOwn) this.touched?.add(lease.id)
     lease.addTo(this.#hash)
   }
 
@@ -149,7 +163,7 @@ export class Leases {
     if (this.#leases.get(lease.id) !== lease) return
     this.#leases.delete(lease.id)
     lease.subtractFrom(this.#hash)
-    this.observer?.ended(lease)
+    if (!lease.isOwn) this.touched?.add(lease.id)
     this.#dirty.set(lease.id, undefined)
   }
 

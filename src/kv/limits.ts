@@ -32,6 +32,10 @@ export interface KvLimits {
    * is checked for all of them at once. A leader that is busy for too long is replaced.
    */
   readonly maxLargeLeaseBytes: number
+  /** The maximum number of changes of leases and users that wait for the archive. Beyond it, the archive gets a gap. */
+  readonly maxUnarchivedEvents: number
+  /** The same in bytes. */
+  readonly maxUnarchivedBytes: number
 }
 
 const MiB = 1024 * 1024
@@ -49,6 +53,8 @@ export const KV_LIMITS: KvLimits = Object.freeze({
   maxLeases: 500_000,
   maxLeaseBytes: 16 * MiB,
   maxLargeLeaseBytes: 256 * MiB,
+  maxUnarchivedEvents: 500_000,
+  maxUnarchivedBytes: 128 * MiB,
 })
 
 /** Values that may differ between nodes. They change speed and memory use, never the effect of an entry. */

@@ -3,15 +3,27 @@ import type { Mirroring, MirroringChange, MirroringChangeOf } from '../wire/mirr
 import { WireError } from '../wire/protobuf.ts'
 import type { RecordedChange, RecordedLease, RevisionRecord } from '../wire/revision-record.ts'
 import { keyString } from '../wire/transaction.ts'
+import type { EventLog } from './event-log.ts'
 import type { Compaction } from './history/compaction.ts'
-import { Lineage, MAX_FIRST_REVISION, revisionAfterGap } from './history/lineage.ts'
+import { Lineage } from './history/lineage.ts'
 import type { KeySpace } from './key-space.ts'
 import type { Leases } from './leases.ts'
 import type { LongWork } from './long-work.ts'
 import { Rights } from './rights.ts'
+import {
+  continued,
+  identified,
+  leaseSalt,
+  MAX_FIRST_REVISION,
+  revisionAfter,
+  sourcesOf,
+} from './succession.ts'
 
-/** The time to live of a lease that had ended before it could be recorded. */
-const ENDED_LEASE_MS = 1000
+/** The time to live of a lease that had ended before its time to live could be learned. Too long does less harm than too short. */
+export const UNKNOWN_TTL_MS = 24 * 3_600_000
+
+/** The time to live of a lease that an entry does not describe. Only older releases propose such entries: see `missingLeases`. */
+const UNDESCRIBED_TTL_MS = 1000
 
 /** Replayed leases name no entry as their grant. Else a restored state would depend on how its records fell into entries. */
 const NO_INDEX = 0
@@ -23,6 +35,7 @@ interface ReplayParts {
   readonly store: { revision: number; rights: Rights; mirroring: Mirroring }
   readonly keys: KeySpace
   readonly leases: Leases
+  readonly events: EventLog
   readonly compaction: Compaction
   readonly changesInTurn: number
 }
@@ -53,6 +66,13 @@ export class Replay {
         return this.#copy(change, index)
       case 'promote':
         return this.#promote(change)
+      case 'identify':
+        return this.#identify(change)
+      case 'stop':
+        return this.#stop(change)
+      case 'archived':
+        this.#parts.events.confirm(change.sequence)
+        return undefined
     }
   }
 
@@ -88,6 +108,7 @@ export class Replay {
   *#checked(records: readonly RevisionRecord[]): LongWork<RevisionRecord[] | ErrorDetail> {
     const { store, keys, changesInTurn } = this.#parts
     const { following } = store.mirroring
+    if (following?.stopped !== undefined) return invalid(following.stopped)
     if (following?.copyingAfter !== undefined)
       return invalid('changes cannot be replayed on an incomplete copy')
     const news: RevisionRecord[] = []
@@ -127,7 +148,8 @@ export class Replay {
       : invalid(`the last part of revision ${unfinished.revision} is missing`)
   }
 
-  #follow({ source, sourceId, prefix }: MirroringChangeOf<'follow'>): ErrorDetail | undefined {
+  #follow(change: MirroringChangeOf<'follow'>): ErrorDetail | undefined {
+    const { source, sourceId, sourceIdentity, sourceAncestors, prefix, mayRecopy } = change
     const { revision, mirroring } = this.#parts.store
     const { following } = mirroring
     if (following === undefined && revision > 1)
@@ -136,8 +158,29 @@ export class Replay {
       )
     if (following !== undefined && Buffer.compare(prefix, following.prefix) !== 0)
       return invalid('this cluster follows another prefix: give the same one, or start a new cluster')
-    this.#set({ following: { copyingAfter: 0, ...following, source, sourceId, prefix } })
+    const copyingAfter = following === undefined ? 0 : following.copyingAfter
+    this.#set({
+      following: { source, sourceId, sourceIdentity, sourceAncestors, prefix, mayRecopy, copyingAfter },
+    })
     return undefined
+  }
+
+  #stop({ source, reason }: MirroringChangeOf<'stop'>): ErrorDetail | undefined {
+    const { following } = this.#parts.store.mirroring
+    if (following?.source !== source) return invalid(`this cluster does not follow ${source}`)
+    this.#set({ following: { ...following, stopped: reason, mayRecopy: false } })
+    return undefined
+  }
+
+  #identify({ identity, clockRevision }: MirroringChangeOf<'identify'>): undefined {
+    const { store, keys, leases } = this.#parts
+    if (keys.lineage.identity !== undefined) return
+    // An archive can follow no other gap than that of a promotion.
+    const mayMove = store.mirroring.archive === undefined
+    const next = identified(keys.lineage, store.revision, identity, mayMove ? clockRevision : undefined)
+    keys.lineage = next.lineage
+    store.revision = next.revision
+    leases.salt = leaseSalt(next.lineage)
   }
 
   /**
@@ -148,6 +191,7 @@ export class Replay {
     const { store, keys, leases, compaction } = this.#parts
     const { following } = store.mirroring
     if (following === undefined) return notFollowing()
+    if (following.stopped !== undefined) return invalid(following.stopped)
     const { revision, entries, deleted } = copy
     const after = following.copyingAfter ?? store.revision
     const revisionOf = (key: Uint8Array): number | undefined => {
@@ -172,7 +216,8 @@ export class Replay {
     compaction.moveTo(revision, revision)
     store.revision = revision
     const copyingAfter = copy.isLast ? undefined : deleted.length > 0 ? revision : after
-    this.#set({ following: { ...following, copyingAfter }, sparseUpTo: revision })
+    const mayRecopy = following.mayRecopy && !copy.isLast
+    this.#set({ following: { ...following, copyingAfter, mayRecopy }, sparseUpTo: revision })
     return undefined
   }
 
@@ -185,10 +230,11 @@ export class Replay {
         'the copy is incomplete, so keys may be missing or outdated: wait, or accept that with --force',
       )
     const lastRevision = store.revision
-    const firstRevision = revisionAfterGap(lastRevision, wanted)
+    const firstRevision = revisionAfter(lastRevision, wanted)
     if (firstRevision > MAX_FIRST_REVISION) return invalid(`no revisions are left after ${lastRevision}`)
-    const ancestor = { clusterId: following.sourceId, lastRevision, firstRevision }
-    keys.lineage = new Lineage([...keys.lineage.ancestors, ancestor])
+    // The identity stays: no other cluster has had it, a standby is promoted only once, and its own clients go on unchanged.
+    const ancestors = continued(keys.lineage, sourcesOf(following), { lastRevision, firstRevision })
+    keys.lineage = new Lineage(ancestors, keys.lineage.identity)
     store.revision = firstRevision
     this.#set({ following: undefined })
     return undefined
@@ -203,7 +249,7 @@ export class Replay {
     const { keys, leases } = this.#parts
     const { key, value, createRevision, version, lease } = change
     if (lease !== 0n && leases.find(lease) === undefined)
-      leases.adopt({ id: lease, ttlMs: ENDED_LEASE_MS, isOwn: true }, index)
+      leases.adopt({ id: lease, ttlMs: UNDESCRIBED_TTL_MS, isOwn: true }, index)
     keys.put(key, value, storeRevision, lease, { revision, createRevision, version, lease })
   }
 
@@ -211,6 +257,19 @@ export class Replay {
     const { store } = this.#parts
     store.mirroring = { ...store.mirroring, ...change }
   }
+}
+
+/** Stand-ins for the leases that some changes use, and that are neither described with them nor known to the store. */
+export function missingLeases(
+  changes: readonly { readonly lease: bigint }[],
+  described: readonly RecordedLease[],
+  known: { find(id: bigint): unknown },
+): RecordedLease[] {
+  const ids = new Set(changes.map(({ lease }) => lease))
+  for (const { id } of described) ids.delete(id)
+  return [...ids]
+    .filter((id) => id !== 0n && known.find(id) === undefined)
+    .map((id) => ({ id, ttlMs: UNKNOWN_TTL_MS, isOwn: true }))
 }
 
 function notFollowing(): ErrorDetail {

@@ -126,6 +126,7 @@ function statusOf(
   return {
     id: view.id,
     clusterId,
+    clusterIdentity: view.clusterIdentity ?? new Uint8Array(0),
     clusterName,
     clientAddress,
     peerAddress,

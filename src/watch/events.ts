@@ -1,4 +1,4 @@
-import { entryOf } from '../kv/rows/change.ts'
+import { entryOf, leaseOf } from '../kv/rows/change.ts'
 import type { ChangeRead, StateMachine, TakeChange } from '../kv/types.ts'
 import { Writer } from '../wire/protobuf.ts'
 import type { KeyEntry } from '../wire/types.ts'
@@ -20,7 +20,7 @@ export function readEvents(
   before?: number,
 ): boolean {
   const takeChange: TakeChange = (change, place) => {
-    take({ entry: entryOf(change), previous: undefined }, () => {
+    take({ entry: entryOf(change), previous: undefined, lease: leaseOf(change) }, () => {
       const old = machine.replacedAt(place)
       return old?.value === undefined ? undefined : entryOf(old)
     })

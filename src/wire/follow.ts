@@ -8,6 +8,8 @@ export interface FollowRequest {
   readonly promote: boolean
   /** Promotes even with an incomplete copy. */
   readonly force: boolean
+  /** Allows a new copy of a source that cannot be verified. */
+  readonly recopy?: boolean
 }
 
 export interface FollowResponse {
@@ -31,6 +33,8 @@ export interface FollowStatus {
   readonly lagMs: number
   /** The reason why it makes no progress; empty if it does. */
   readonly error: string
+  /** True if it waits for an operator, because the source differs or cannot be verified. */
+  readonly stopped?: boolean
 }
 
 /** The codec for the request. */
@@ -39,6 +43,7 @@ export const followRequest: MessageType<FollowRequest> = message<FollowRequest>(
   prefix: [2, bytes],
   promote: [3, bool],
   force: [4, bool],
+  recopy: [5, bool],
 })
 
 /** The codec for the response. */
@@ -56,4 +61,5 @@ export const followStatus: MessageType<FollowStatus> = message<FollowStatus>({
   sourceRevision: [5, uint],
   lagMs: [6, uint],
   error: [7, string],
+  stopped: [8, bool],
 })

@@ -18,7 +18,7 @@ import {
   type RevisionRecord,
   revisionRecord,
 } from './revision-record.ts'
-import type { KeyEntry } from './types.ts'
+import type { ClusterRef, KeyEntry } from './types.ts'
 
 /** The archive that a cluster keeps. */
 export interface ArchiveSettings {
@@ -43,12 +43,32 @@ export interface FollowSettings {
   /** Its cluster id. */
   readonly sourceId: Uint8Array
   readonly prefix: Uint8Array
+  /** Like the remaining fields, this needs the feature level `Identity`. */
+  readonly sourceIdentity?: Uint8Array | undefined
+  /** The clusters that the source continues, the newest first. */
+  readonly sourceAncestors?: readonly ClusterRef[]
+  /** True from an operator's permission to copy a source that cannot be verified, until the standby has that source's keys. */
+  readonly mayRecopy?: boolean
 }
 
 /** The state of a standby. */
 export interface Following extends FollowSettings {
   /** Set while a copy is incomplete: the store has every key whose last change was at or before this revision. */
   readonly copyingAfter: number | undefined
+  /** The reason why the standby takes no more changes, until an operator repeats `follow`. */
+  readonly stopped?: string | undefined
+}
+
+/** The extent of the events that are kept for the archive. They are numbered from 1. See `EventLog`. */
+export interface EventRange {
+  /** The number of events so far, and their total size. */
+  readonly count: number
+  readonly bytes: number
+  /** The same for those that are no longer kept. */
+  readonly trimmed: number
+  readonly trimmedBytes: number
+  /** True while the archive may lack events from before the feature level `Identity`, which only journals have. */
+  readonly hasOlder: boolean
 }
 
 /** The replicated state about copies of the store, to an archive or from another cluster. */
@@ -57,6 +77,7 @@ export interface Mirroring {
   readonly following: Following | undefined
   /** Revisions up to this one may have no changes, because those of the source were outside the prefix. */
   readonly sparseUpTo: number
+  readonly events: EventRange
 }
 
 /** The state of a cluster that has never used either. Its encoding is empty. */
@@ -64,6 +85,7 @@ export const NO_MIRRORING: Mirroring = Object.freeze({
   archive: undefined,
   following: undefined,
   sparseUpTo: 0,
+  events: Object.freeze({ count: 0, bytes: 0, trimmed: 0, trimmedBytes: 0, hasOlder: false }),
 })
 
 /** The data of a log entry of kind MIRRORING. Only nodes propose these. */
@@ -84,6 +106,12 @@ export type MirroringChange =
     }
   /** Makes a standby writable. `force`: even with an incomplete copy. */
   | { readonly type: 'promote'; readonly firstRevision: number; readonly force: boolean }
+  /** Gives the cluster an identity, unless it has one. `clockRevision`: the leader's `revisionOfNow`. */
+  | { readonly type: 'identify'; readonly identity: Uint8Array; readonly clockRevision: number }
+  /** Stops a standby that follows `source`. */
+  | { readonly type: 'stop'; readonly source: string; readonly reason: string }
+  /** The archive has all events up to this one. */
+  | { readonly type: 'archived'; readonly sequence: number }
 
 /** The change of one type. */
 export type MirroringChangeOf<Type> = Extract<MirroringChange, { readonly type: Type }>
@@ -95,13 +123,36 @@ const archive = message<ArchiveSettings>({
   keepMs: [4, uint],
 })
 
-const FOLLOW = { source: [1, string], sourceId: [2, ownBytes], prefix: [3, ownBytes] } as const
+const clusterRef = message<ClusterRef>({ clusterId: [1, ownBytes], identity: [2, optional(ownBytes)] })
+
+const FOLLOW = {
+  source: [1, string],
+  sourceId: [2, ownBytes],
+  prefix: [3, ownBytes],
+  sourceIdentity: [5, optional(ownBytes)],
+  sourceAncestors: [6, list(clusterRef, 'ancestors')],
+  mayRecopy: [7, bool],
+} as const
+
+const eventRange = message<EventRange>({
+  count: [1, uint],
+  bytes: [2, uint],
+  trimmed: [3, uint],
+  trimmedBytes: [4, uint],
+  hasOlder: [5, bool],
+})
 
 /** The codec for the state. */
 export const mirroringState: MessageType<Mirroring> = message<Mirroring>({
   archive: [1, optional(archive)],
-  following: [2, optional(message<Following>({ ...FOLLOW, copyingAfter: [4, optional(uint)] }))],
+  following: [
+    2,
+    optional(
+      message<Following>({ ...FOLLOW, copyingAfter: [4, optional(uint)], stopped: [8, optional(string)] }),
+    ),
+  ],
   sparseUpTo: [3, uint],
+  events: [4, eventRange],
 })
 
 const entry = message<KeyEntry>({
@@ -140,6 +191,16 @@ const promote = message<MirroringChangeOf<'promote'>>({
   force: [2, bool],
 })
 
+const identify = message<MirroringChangeOf<'identify'>>({
+  type: 'identify',
+  identity: [1, ownBytes],
+  clockRevision: [2, uint],
+})
+
+const stop = message<MirroringChangeOf<'stop'>>({ type: 'stop', source: [1, string], reason: [2, string] })
+
+const archived = message<MirroringChangeOf<'archived'>>({ type: 'archived', sequence: [1, uint] })
+
 /** The codec for a change. */
 export const mirroringChange: MessageType<MirroringChange> = union<MirroringChange>({
   fields: {
@@ -148,6 +209,9 @@ export const mirroringChange: MessageType<MirroringChange> = union<MirroringChan
     follow: [3, follow],
     copy: [4, copy],
     promote: [5, promote],
+    identify: [6, identify],
+    stop: [7, stop],
+    archived: [8, archived],
   },
   needed: 'an entry has no change of mirroring that this version knows',
 })

@@ -36,12 +36,29 @@ export interface RevisionRecord {
   readonly offset: number
   /** True if another part of this revision follows. */
   readonly more: boolean
-  /** The leases that the changes use, and others that were granted. One that has ended meanwhile may be missing. */
+  /** The leases that the changes use, or those that were granted. Records of older releases may lack some. */
   readonly leases: readonly RecordedLease[]
   /** The leases that have ended. The deletions of their keys are changes like any other. */
   readonly endedLeases: readonly bigint[]
   /** All users and roles (`rightsTable`, encoded) if they have changed. */
   readonly rights: Uint8Array | undefined
+  /** In an archive, the number of events up to and including this record; undefined for none. See `EventLog`. */
+  readonly sequence?: number | undefined
+  /** Set if a standby was promoted here: the revision at which it continued. */
+  readonly promotedTo?: number | undefined
+}
+
+/** A change of leases or users. The history of keys does not show these, except for leases that end with their key. */
+export type StoreEvent = Pick<RevisionRecord, 'endedLeases' | 'leases' | 'revision' | 'rights'>
+
+/** True if a record has changes of keys, or is a part of a revision that has. */
+export function hasChanges({ changes, offset, more }: RevisionRecord): boolean {
+  return changes.length > 0 || offset > 0 || more
+}
+
+/** True if a record says anything about leases or users. */
+export function hasEvent({ leases, endedLeases, rights }: Omit<StoreEvent, 'revision'>): boolean {
+  return leases.length > 0 || endedLeases.length > 0 || rights !== undefined
 }
 
 /** A record of nothing, to spread into others. */
@@ -55,6 +72,8 @@ export const EMPTY_RECORD: RevisionRecord = Object.freeze({
   leases: [],
   endedLeases: [],
   rights: undefined,
+  sequence: undefined,
+  promotedTo: undefined,
 })
 
 const change = message<RecordedChange>({
@@ -86,4 +105,6 @@ export const revisionRecord: MessageType<RevisionRecord> = message<RevisionRecor
   leases: [7, list(recordedLease, 'leases', anyNumber)],
   endedLeases: [8, list(leaseId, 'leases', anyNumber)],
   rights: [9, optional(bytes)],
+  sequence: [10, unlessZero(uint)],
+  promotedTo: [11, unlessZero(uint)],
 })

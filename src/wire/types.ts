@@ -1,11 +1,20 @@
 import type { RightsChange } from './rights.ts'
 import type { KeyRange, RangeQuery } from './range.ts'
 
-/** A cluster by its id, and those that it continues. */
-export interface ClusterIds {
+/** The names of a cluster. */
+export interface ClusterRef {
+  /** Derived from its name and first members, so other clusters may have the same. */
   readonly clusterId: Uint8Array
-  /** Since a backup was restored or a new cluster was forced, the newest first. */
+  /** Random, and agreed through its log. Missing below the feature level `Identity`, and on a node that lacks that entry yet. */
+  readonly identity?: Uint8Array | undefined
+}
+
+/** A cluster, and those that it continues. */
+export interface ClusterIds extends ClusterRef {
+  /** The ids of the clusters whose state it inherited, the newest first. */
   readonly ancestors: readonly Uint8Array[]
+  /** Their identities, in the same order. An empty one is unknown. */
+  readonly ancestorIdentities?: readonly Uint8Array[]
 }
 
 /** The current state of a key. No property is optional, so that the types show every place that has to copy a new one. */

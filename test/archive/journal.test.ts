@@ -11,7 +11,7 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 
 /** The journal of a follower, over a store that only counts. */
 function journalWith(parts: Partial<JournalParts> = {}) {
-  const state = { revision: 0, applied: { index: 0 }, leases: {}, rights: { table: { users: [] } } }
+  const state = { revision: 0, applied: { index: 0 }, events: {}, rights: { table: { users: [] } } }
   const machine = state as unknown as StateMachine
   let nowMs = 0
   const journal = new Journal(machine, {

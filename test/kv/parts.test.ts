@@ -64,7 +64,12 @@ describe('records', () => {
       configuration: { index: 2 ** 33, configuration: configurationOf(['n1', 'n2'], ['n3']) },
       featureLevel: 1,
       rights: Rights.NONE,
-      mirroring: { archive: undefined, following: undefined, sparseUpTo: 2 ** 36 },
+      mirroring: {
+        archive: undefined,
+        following: undefined,
+        sparseUpTo: 2 ** 36,
+        events: { count: 9, bytes: 900, trimmed: 2, trimmedBytes: 200, hasOlder: true },
+      },
       lineage: new Lineage([
         { clusterId: Uint8Array.of(1, 2), lastRevision: 2 ** 37, firstRevision: 2 ** 38 },
       ]),

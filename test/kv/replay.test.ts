@@ -7,7 +7,7 @@ import { EntryKind } from '../../src/raft/types.ts'
 import { encodeCommand } from '../../src/wire/command.ts'
 import { encodeExpiry } from '../../src/wire/expiry.ts'
 import { encodeRecovery } from '../../src/wire/fast-writes.ts'
-import { type MirroringChange, mirroringChange } from '../../src/wire/mirroring.ts'
+import { type MirroringChange, mirroringChange, NO_MIRRORING } from '../../src/wire/mirroring.ts'
 import { EMPTY_RECORD, type RevisionRecord } from '../../src/wire/revision-record.ts'
 import { rightsTable } from '../../src/wire/rights.ts'
 import {
@@ -135,7 +135,7 @@ describe('a replay', () => {
     replica.checkpoint()
     inherit(replica.store, 100)
     const restored = await restore(replica.store)
-    assert.deepEqual(restored.mirroring, { archive: undefined, following: undefined, sparseUpTo: 9 })
+    assert.deepEqual(restored.mirroring, { ...NO_MIRRORING, sparseUpTo: 9 })
     assert.deepEqual(historyOf(restored), ['5 a'])
   })
 

@@ -222,6 +222,7 @@ const [disk, cache] = [
 ]
 const status: cluster.StatusResponse = {
   ...{ id: 'n1', clusterId, clusterName: 'balsa', clientAddress: 'n1:7001', peerAddress: 'n1:8001' },
+  clusterIdentity: Buffer.alloc(0),
   ...{ role: 'leader', term: 4, leader: 'n1', commitIndex: 5, lastApplied: 6, firstIndex: 7, lastIndex: 8 },
   ...{ revision: 9, health: 'serving', stateHash: 'ab', pid: 10, version: '1', dataDir: '/d', sessions: 11 },
   ...{ clusterTimeMs: 12, checkpointIndex: 13, compactedRevision: 14, disk, cache, fastWrites: null },

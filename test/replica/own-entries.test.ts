@@ -16,9 +16,9 @@ import { ManualClock } from '../support/manual-clock.ts'
 /** A leader whose newest stamp is `stampMs`, and that compacts to `revision`. */
 function leader(stampMs: number, revision?: number, levels = { common: 0 }) {
   const clock = new ManualClock()
-  const own = ownEntries(clock, { due: () => revision }, levels)
+  const own = ownEntries(clock, { due: () => revision }, levels, (count) => new Uint8Array(count))
   const applied = { index: 9, term: 3, checksum: 0 }
-  const state = { applied, clusterTimeMs: stampMs, featureLevel: 0, mirroring: {} }
+  const state = { applied, clusterTimeMs: stampMs, featureLevel: 0, mirroring: {}, lineage: {} }
   const due = (role: Role = 'leader') =>
     own({ role, term: applied.term, leader: 'n1' }, state as unknown as StateMachine)
   due()

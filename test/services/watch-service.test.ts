@@ -14,7 +14,12 @@ import { until } from '../support/until.ts'
 
 const LIMITS = { maxKeyBytes: 1000, maxValueBytes: 2 ** 20, maxRequestBytes: 2 ** 21 }
 const EVERYTHING = { from: Buffer.alloc(0), to: undefined, revision: 1, previous: false }
-const CLUSTER = { clusterId: Uint8Array.of(2), ancestors: [Uint8Array.of(1)] }
+const CLUSTER = {
+  clusterId: Uint8Array.of(2),
+  identity: Uint8Array.of(20),
+  ancestors: [Uint8Array.of(1)],
+  ancestorIdentities: [Uint8Array.of(10)],
+}
 
 /** A node with watches, and a client whose connection has a far larger window than its streams. */
 class Setting implements AsyncDisposable {

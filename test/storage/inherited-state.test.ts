@@ -7,7 +7,7 @@ import { restoreBackup } from '../../src/storage/backup/restoring.ts'
 import { writeBackup } from '../../src/storage/backup/content.ts'
 import { openDataDirectory } from '../../src/storage/data-directory.ts'
 import { inspectIdentity } from '../../src/storage/identity.ts'
-import { revisionOfNow } from '../../src/storage/state/inherited-state.ts'
+import { revisionOfNow } from '../../src/kv/succession.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { copyDirectory } from '../../src/storage/recovery/copying.ts'
 import { examine } from '../../src/storage/recovery/examination.ts'
@@ -75,7 +75,10 @@ describe('a state that was inherited again and again', () => {
     assert.ok(again > begun)
     const disk = await NodeDisk.open(second)
     const found = await examine(disk, clock)
-    const forced = await makeNewCluster(disk, clock, { identity: found.identity!, log: found.log! })
+    const { revision: forced } = await makeNewCluster(disk, clock, {
+      identity: found.identity!,
+      log: found.log!,
+    })
     await found.close()
     assert.ok(forced > again)
 
@@ -90,8 +93,11 @@ describe('a state that was inherited again and again', () => {
       ...['London', 'Paris', 'Rome', 'Oslo', 'COMPACTED'],
       ...['Oslo', 'COMPACTED', 'Oslo', 'COMPACTED', 'Oslo', 'COMPACTED', 'Oslo'],
     ])
-    assert.equal(lineage.clusterIds.length, 4)
-    assert.deepEqual(lineage.clusterIds.slice(2).map(hex), [one.clusterId, hex(origin!.clusterId)])
+    assert.equal(lineage.ancestors.length, 4)
+    assert.deepEqual(
+      lineage.namedAncestors.slice(2).map(({ clusterId }) => hex(clusterId)),
+      [one.clusterId, hex(origin!.clusterId)],
+    )
     assert.deepEqual(
       lineage.ancestors.map(({ lastRevision }) => lastRevision),
       [lastRevision, begun, again, forced],
@@ -100,7 +106,7 @@ describe('a state that was inherited again and again', () => {
 
   it('begins with the time, unless the clock was never set', () => {
     assert.equal(revisionOfNow(Date.UTC(2026, 6)), Date.UTC(2026, 6) * 1000)
-    assert.equal(revisionOfNow(5000), undefined)
+    assert.equal(revisionOfNow(5000), 0)
   })
 
   it('can be of a data directory of the first release', async () => {
@@ -110,10 +116,13 @@ describe('a state that was inherited again and again', () => {
     const disk = await NodeDisk.open(directory)
     const old = hex((await inspectIdentity(disk)).clusterId)
     const found = await examine(disk, clock)
-    const revision = await makeNewCluster(disk, clock, { identity: found.identity!, log: found.log! })
+    const { revision } = await makeNewCluster(disk, clock, { identity: found.identity!, log: found.log! })
     await found.close()
     const state = await look(directory, [2])
-    assert.deepEqual([state.revision, state.lineage.clusterIds.map(hex)], [revision, [old]])
+    assert.deepEqual(
+      [state.revision, state.lineage.ancestors.map(({ clusterId }) => hex(clusterId))],
+      [revision, [old]],
+    )
     assert.notEqual(state.clusterId, old)
     assert.deepEqual(state.cities, ['London'])
   })

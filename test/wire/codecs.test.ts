@@ -298,6 +298,8 @@ describe('frames between clients and nodes', () => {
       nodeId: text,
       leader: fc.option(leaderHint, { nil: undefined }),
       ...{ members: fc.array(text, { maxLength: 5 }), ancestors: fc.array(bytes, { maxLength: 5 }) },
+      identity: fc.option(bytes, { nil: undefined }),
+      ancestorIdentities: fc.array(bytes, { maxLength: 5 }),
     }),
     encode: encodeServerHello,
     decode: (frame) => present(decodeServerFrame(frame).hello),
@@ -330,6 +332,7 @@ describe('what operators ask', () => {
     arbitrary: fc.record({
       id: text,
       clusterId: bytes,
+      clusterIdentity: bytes,
       clusterName: text,
       clientAddress: text,
       peerAddress: text,
@@ -378,6 +381,7 @@ describe('what operators ask', () => {
           sourceRevision: uint,
           lagMs: uint,
           error: text,
+          stopped: fc.boolean(),
         }),
       ),
       archive: fc.option(

@@ -239,6 +239,7 @@ describe('unary calls about leases', () => {
 })
 
 describe('watches', () => {
+  const eventLease = fc.record({ id: fc.bigInt(0n, 2n ** 63n - 1n), ttlMs: uint, isOwn: fc.boolean() })
   holdToContract({
     message: 'WatchRequest',
     arbitrary: fc.record(
@@ -256,11 +257,20 @@ describe('watches', () => {
     arbitrary: fc.record(
       {
         revision: uint,
-        events: fc.array(fc.record({ entry: keyEntry, previous: maybeEntry }), { maxLength: 4 }),
+        events: fc.array(
+          fc.record({
+            entry: keyEntry,
+            previous: maybeEntry,
+            lease: fc.option(eventLease, { nil: undefined }),
+          }),
+          { maxLength: 4 },
+        ),
         error: fc.constant(undefined),
         cluster: fc.record({
           clusterId: bytes.filter(({ length }) => length > 0),
+          identity: fc.option(bytes, { nil: undefined }),
           ancestors: fc.array(bytes, { maxLength: 4 }),
+          ancestorIdentities: fc.array(bytes, { maxLength: 4 }),
         }),
       },
       { requiredKeys: ['revision', 'events', 'error'] },

@@ -33,7 +33,11 @@ export interface Material {
 export type OnRead = (bytes: number) => void
 
 /** Prepares to read a moment. */
-export function materialOf(archive: Archive, { base, revision, untilMs }: Moment, onRead: OnRead): Material {
+export function materialOf(
+  archive: Archive,
+  { base, revision, untilMs, reached }: Moment,
+  onRead: OnRead,
+): Material {
   async function* source(): AsyncGenerator<Uint8Array> {
     for await (const piece of archive.readBase(base)) {
       onRead(piece.length)
@@ -45,7 +49,11 @@ export function materialOf(archive: Archive, { base, revision, untilMs }: Moment
     let bytes = 0
     for await (const record of archive.records(base.revision, revision, base.timeMs)) {
       const { changes, offset, timeMs = 0 } = record
-      if (record.revision === revision && changes.length + offset === 0 && timeMs > untilMs) continue
+      if (record.revision === revision && changes.length + offset === 0 && timeMs > untilMs) {
+        // Numbered events are in order, so all that follow are later, too.
+        if (record.sequence !== undefined) break
+        continue
+      }
       batch.push(record)
       bytes += OVERHEAD_BYTES + (record.rights?.length ?? 0)
       for (const { key, value } of changes) bytes += OVERHEAD_BYTES + key.length + (value?.length ?? 0)
@@ -59,7 +67,7 @@ export function materialOf(archive: Archive, { base, revision, untilMs }: Moment
   return {
     name: `${archive.store.location}/${base.name}`,
     source: source(),
-    changes: { revision, batches: batches() },
+    changes: { revision, reached, batches: batches() },
   }
 }
 
@@ -114,7 +122,10 @@ export async function verifyAll(timeline: Timeline, clock: Clock, onRead: OnRead
     const revision =
       next === undefined ? end.revision : Math.min(next.revision, reachOf(catalog, base.revision))
     try {
-      await withState(materialOf(archive, { base, revision, untilMs: Infinity }, onRead), clock)
+      await withState(
+        materialOf(archive, { base, revision, untilMs: next?.timeMs ?? Infinity }, onRead),
+        clock,
+      )
     } catch (error) {
       if (!(error instanceof DamagedDataError)) throw error
       damage.add(error.message)

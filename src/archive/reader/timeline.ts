@@ -1,7 +1,5 @@
 import { CompactedError, DamagedDataError, InvalidArgumentError } from '../../errors.ts'
 import { Lineage } from '../../kv/history/lineage.ts'
-import { decodeMeta } from '../../kv/layout.ts'
-import { partsOf } from '../../storage/backup/format.ts'
 import type { RevisionRecord } from '../../wire/revision-record.ts'
 import type { Archive } from '../archive.ts'
 import { type Base, type Catalog, catalogOf, reachOf, type Span, spansOf } from '../catalog.ts'
@@ -12,6 +10,8 @@ export interface Moment {
   readonly revision: number
   /** Leases and rights change between revisions, too. After the last revision, they count up to this time. */
   readonly untilMs: number
+  /** The newest revision of the archive. A restored cluster begins above it. */
+  readonly reached?: number
 }
 
 /** The moments of an archive, as of one listing. Times are in milliseconds since 1970. */
@@ -46,20 +46,14 @@ export class Timeline {
   async gaps(): Promise<Span[]> {
     const spans = spansOf(this.catalog)
     // The revisions that a promotion skips have never existed.
-    const lineage = spans.length > 1 ? await this.#lineage() : Lineage.NONE
+    const lineage =
+      spans.length > 1 ? (await this.archive.metaOf(this.catalog.bases.at(-1)!)).lineage : Lineage.NONE
     return spans
       .map(({ last }, i) => ({
         first: lineage.settled(last) + 1,
         last: (spans[i + 1]?.first ?? this.end.revision + 1) - 1,
       }))
       .filter(({ first, last }) => first <= last)
-  }
-
-  async #lineage(): Promise<Lineage> {
-    const base = this.catalog.bases.at(-1)!
-    for await (const part of partsOf(this.archive.readBase(base), base.name))
-      if (part.type === 'head') return decodeMeta(Buffer.from(part.head.meta, 'base64')).lineage
-    return Lineage.NONE
   }
 
   /** The revisions and times that can be restored, in words. */
@@ -85,7 +79,7 @@ export class Timeline {
     if (base === undefined) throw this.#tooOld(`Revision ${limit}`)
     const reach = reachOf(this.catalog, base.revision)
     if (reach < revision) throw this.#inGap(`Revision ${revision}`, reach)
-    return { base, revision, untilMs: this.end.timeMs }
+    return { base, revision, untilMs: this.end.timeMs, reached: this.end.revision }
   }
 
   /** Finds the moment with all changes up to a time, and none after it. Throws like `atRevision`, and rather than guess. */
@@ -98,15 +92,17 @@ export class Timeline {
     const reach = reachOf(this.catalog, base.revision)
     let revision = this.#reachedBy(untilMs, { first: base.revision, last: reach })
     let undated = 0
-    for await (const { changes, timeMs, revision: next } of this.archive.records(
-      revision,
-      reach,
-      base.timeMs,
-    )) {
-      if (changes.length === 0) continue
-      if (timeMs === undefined) undated = next
-      else if (timeMs <= untilMs) revision = next
-      else break
+    let hasUndatedRights = false
+    for await (const record of this.archive.records(revision, reach, base.timeMs)) {
+      const { changes, rights, sequence, timeMs } = record
+      if (timeMs === undefined) {
+        if (changes.length > 0) undated = record.revision
+        else hasUndatedRights ||= rights !== undefined && sequence !== undefined
+      } else if (timeMs <= untilMs) {
+        // An event, too, can be at a later revision than the last change: on a standby, or after a promotion.
+        revision = record.revision
+        hasUndatedRights = false
+      } else if (changes.length > 0 || sequence !== undefined) break
     }
     if (undated > revision) {
       throw new InvalidArgumentError(
@@ -114,8 +110,14 @@ export class Timeline {
           'Look at them with `balsa archive log`, and give --revision.',
       )
     }
+    if (hasUndatedRights && untilMs < this.end.timeMs) {
+      throw new InvalidArgumentError(
+        `The archive does not know whether users or roles were changed before or after ${time}. ` +
+          `Give --revision ${revision} to include that change, or an earlier revision to leave it out.`,
+      )
+    }
     if (revision === reach && reach < this.end.revision) throw this.#inGap(time, reach)
-    return { base, revision, untilMs }
+    return { base, revision, untilMs, reached: this.end.revision }
   }
 
   /** Reads the changes of keys between two times, oldest first. Those without a time are included if they may belong there. */

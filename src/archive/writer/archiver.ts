@@ -1,10 +1,9 @@
 import type { Logger } from 'pino'
 import { atMost, type Clock, timeOfDay } from '../../clock.ts'
 import { DamagedDataError, UnavailableError } from '../../errors.ts'
-import { decodeMeta } from '../../kv/layout.ts'
 import type { Replica } from '../../replica/replica.ts'
 import type { ArchiveStatus } from '../../wire/archive.ts'
-import type { ArchiveSettings, Mirroring } from '../../wire/mirroring.ts'
+import { type ArchiveSettings, type Mirroring, newArchiveFolder } from '../../wire/mirroring.ts'
 import type { RevisionRecord } from '../../wire/revision-record.ts'
 import { Archive } from '../archive.ts'
 import { type Catalog, spansOf } from '../catalog.ts'
@@ -14,6 +13,7 @@ import { isBaseDue, mergeSegments, prune } from '../upkeep.ts'
 import { type BaseAuthor, storeBase } from './base.ts'
 import { Feed, type FeedPosition } from './feed.ts'
 import type { Journal } from './journal.ts'
+import { conflictOf, endOf } from './resuming.ts'
 import { Routine } from './routine.ts'
 
 /** A segment ends with the revision that takes its records beyond this much memory, in bytes. */
@@ -63,7 +63,7 @@ export class Archiver {
   #broken: { readonly revision: number; readonly sinceMs: number } | undefined
   /** The changes up to this revision were passed over, so only a base can lead there. */
   #skippedTo = 0
-  /** Counts the losses of notes and segments that no base has made good yet. */
+  /** The number of lost events and segments that no base covers yet. */
   #losses = 0
   /** The damage that merging found last. */
   #damage = ''
@@ -114,10 +114,9 @@ export class Archiver {
   /** The time of the oldest change that is not written; Infinity if there is none. */
   get #waitingSinceMs(): number {
     if (this.#position === undefined) return this.#caughtUpAt
-    const { revision, index } = this.#position
-    const note = this.#journal.next(revision, index)
-    if (note === undefined && revision >= this.#parts.replica.machine.revision) return Infinity
-    return note?.timeMs !== undefined && note.after <= revision ? note.timeMs : this.#caughtUpAt
+    if (this.#losses === 0 && new Feed(this.#journal, this.#position).isAtEnd(this.#parts.replica.machine))
+      return Infinity
+    return this.#journal.noteOf(this.#position.revision + 1)?.timeMs ?? this.#caughtUpAt
   }
 
   /** True if another attempt to write the changes would not help now. */
@@ -153,16 +152,15 @@ export class Archiver {
       randomBytes: replica.randomBytes,
     })
     if (this.#isCopying) return
-    if (this.#position === undefined) this.#resume(await this.#archive.catalog())
+    if (this.#position === undefined) await this.#resume(this.#archive)
     const beganAt = this.#now
-    const { revision, lineage } = this.#parts.replica.machine
-    // Only a base leads across the promotion of a standby.
-    const promotion = lineage.ancestors.find(({ firstRevision }) => firstRevision > this.neededRevision)
-    const upTo = promotion?.lastRevision ?? revision
-    do await this.#writeSegment(this.#archive, upTo)
-    while (this.neededRevision < upTo)
-    if (promotion !== undefined) this.#skipToPresent()
+    const { revision, mirroring } = replica.machine
+    let outcome
+    do outcome = await this.#writeSegment(this.#archive, revision)
+    while (outcome === 'full')
+    if (outcome === 'lost') return this.#passLoss()
     this.#caughtUpAt = beganAt
+    this.#confirm(mirroring.events.hasOlder)
     // The target is back, and may have come back empty.
     if (this.#changes.error !== '') void this.#upkeep.run()
   }
@@ -171,47 +169,84 @@ export class Archiver {
     return isCopying(this.#parts.replica.machine.mirroring)
   }
 
-  #resume(catalog: Catalog): void {
-    const { bases, segments } = catalog
-    const base = bases.at(-1)
-    const last = segments.reduce((most, each) => Math.max(most, each.last), bases[0]?.revision ?? 0)
-    if (base === undefined) return this.#skipToPresent()
-    const hasHistory = last >= this.#parts.replica.machine.compactedRevision
-    const revision = hasHistory ? last : Math.max(last, base.revision)
-    this.#position = { revision, index: 0 }
-    if (revision <= this.#journal.lostUpTo) this.#losses++
-    this.#review(catalog, revision)
+  #isComplete(position: FeedPosition): boolean {
+    return new Feed(this.#journal, position).isComplete(this.#parts.replica.machine)
+  }
+
+  async #resume(archive: Archive): Promise<void> {
+    const catalog = await archive.catalog()
+    const conflict = await conflictOf(archive, catalog, this.#parts.replica.machine)
+    if (conflict !== undefined) await this.#leaveFolder(conflict)
+    if (catalog.bases.length === 0) return this.#skipToPresent()
+    this.#position = await endOf(archive, catalog, (position) => this.#isComplete(position))
+    this.#review(catalog, this.#position.revision)
+    void this.#upkeep.run()
+  }
+
+  /**
+   * Moves on to a new folder, so that two histories never mix and the old one can still be restored. A deposed leader, whose
+   * successor has written ahead of it, cannot commit this. Always rejects.
+   */
+  async #leaveFolder(conflict: string): Promise<never> {
+    const { author, logger, replica } = this.#parts
+    this.#stopped.signal.throwIfAborted()
+    const folder = newArchiveFolder(author.clusterName, this.#now, replica.randomBytes(4))
+    const result = await replica.store.mirror({ type: 'setArchive', archive: { ...this.#settings, folder } })
+    const message = `cannot continue the folder ${this.#settings.folder}, because ${conflict}`
+    if (!('code' in result)) logger.error({ folder }, `${message}: the archive continues in a new folder`)
+    throw new UnavailableError(message)
+  }
+
+  /** Lets the cluster drop the events that a restore can reach. @param hadOlder `hasOlder` before they were read */
+  #confirm(hadOlder: boolean): void {
+    const { machine, store } = this.#parts.replica
+    const { sequence } = this.#position!
+    const { trimmed, hasOlder } = machine.mirroring.events
+    if (this.#broken !== undefined || this.#losses > 0 || this.#stopped.signal.aborted) return
+    // If the entry is lost, the next round repeats it.
+    if (hasOlder ? hadOlder : sequence > trimmed) void store.mirror({ type: 'archived', sequence })
+  }
+
+  /** Some changes or events are gone, so only a new base leads on. */
+  #passLoss(): void {
+    if (this.#parts.replica.machine.revision > this.neededRevision) return this.#skipToPresent()
+    // A skip within one revision would not show in the names of the segments. So nothing is written before the base.
+    this.#losses ||= 1
     void this.#upkeep.run()
   }
 
   #skipToPresent(): void {
-    const { revision, applied } = this.#parts.replica.machine
+    const { revision, applied, mirroring } = this.#parts.replica.machine
     this.#broken ??= { revision: this.neededRevision, sinceMs: this.#caughtUpAt }
-    this.#position = { revision, index: applied.index }
+    this.#position = { revision, sequence: mirroring.events.count, index: applied.index }
     this.#skippedTo = revision
     void this.#upkeep.run()
   }
 
-  async #writeSegment(archive: Archive, upTo: number): Promise<void> {
+  /** Resolves to `full` if more may be waiting, and to `lost` if the next records are gone. */
+  async #writeSegment(archive: Archive, upTo: number): Promise<'done' | 'full' | 'lost'> {
     const first = this.neededRevision + 1
     const feed = new Feed(this.#journal, this.#position!)
     const pieces: RevisionRecord[][] = []
-    for (let bytes = 0; bytes < SEGMENT_BYTES;) {
+    let bytes = 0
+    while (bytes < SEGMENT_BYTES) {
       const records = await this.#read(feed, upTo)
-      if (records === undefined) return this.#skipToPresent()
+      if (records === undefined) return 'lost'
       if (records.length === 0) break
       pieces.push(records)
-      for (const { changes } of records)
+      for (const { changes, leases, endedLeases, rights } of records) {
+        bytes += CHANGE_BYTES * (leases.length + endedLeases.length) + (rights?.length ?? 0)
         for (const { key, value } of changes) bytes += CHANGE_BYTES + key.length + (value?.length ?? 0)
+      }
     }
     const last = pieces.at(-1)?.at(-1)?.revision
-    if (last === undefined) return
+    if (last === undefined) return 'done'
     await archive.writeSegment(
       { first, last, timeMs: this.#now },
       feed.isWithinRevision ? this.#completed(pieces.flat(), feed, last) : pieces.flat(),
     )
     this.#position = feed.position
-    if (feed.lacksNotes) this.#losses++
+    return bytes < SEGMENT_BYTES ? 'done' : 'full'
   }
 
   /** Adds the rest of a revision that is too large for the memory. */
@@ -248,10 +283,13 @@ export class Archiver {
     if (this.#broken !== undefined || losses > 0 || isBaseDue(catalog, this.#now, keepMs)) {
       const snapshot = await replica.snapshot(0)
       // A copy may have begun meanwhile.
-      if (isCopying(decodeMeta(snapshot.meta.encoded).mirroring)) return await snapshot.close()
+      if (isCopying(snapshot.meta.mirroring)) return await snapshot.close()
       await storeBase(archive, snapshot, author, this.#now, this.#stopped.signal)
+      const { revision, position, mirroring } = snapshot.meta
+      if (this.#position?.revision === revision && !this.#isComplete(this.#position))
+        this.#position = { revision, sequence: mirroring.events.count, index: position.index }
       this.#losses -= losses
-      logger.info({ revision: snapshot.meta.revision }, 'the archive has a new base')
+      logger.info({ revision }, 'the archive has a new base')
       await this.#look(archive)
     }
     try {

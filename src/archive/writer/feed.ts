@@ -1,77 +1,122 @@
-import type { Change } from '../../kv/rows/change.ts'
+import { Level } from '../../kv/feature-level.ts'
+import { type Change, leaseOf } from '../../kv/rows/change.ts'
 import type { StateMachine } from '../../kv/types.ts'
-import { EMPTY_RECORD, type RecordedChange, type RevisionRecord } from '../../wire/revision-record.ts'
+import {
+  EMPTY_RECORD,
+  type RecordedChange,
+  type RecordedLease,
+  type RevisionRecord,
+  revisionRecord,
+  type StoreEvent,
+} from '../../wire/revision-record.ts'
 import type { Journal } from './journal.ts'
 
-/** The most history that is read at a time, in bytes. */
+/** The maximum size of the history or of the events that are read at a time, in bytes. */
 const PIECE_BYTES = 256 * 1024
+/** The cost of reading an event, beside its size, in bytes. */
+const EVENT_BYTES = 512
 
 /** A place in the stream of records. */
 export interface FeedPosition {
   readonly revision: number
-  /** The last entry among those after that revision which changed only leases or rights; 0 if it is not known. */
+  /** The number of the last event before it. */
+  readonly sequence: number
+  /** For events that only the journal has: the last log entry before it; 0 if it is not known. */
   readonly index: number
 }
 
-/** Makes records from the stored history and the journal. It buffers nothing, however far behind it is. */
+/** The changes of one revision that were read. */
+interface Piece {
+  readonly changes: RecordedChange[]
+  readonly leases: Map<bigint, RecordedLease>
+}
+
+/**
+ * Makes records from the replicated history and events. The journal only adds times and users, except below the feature level
+ * `Identity`, where it also holds the events. It buffers nothing, however far behind it is.
+ */
 export class Feed {
-  /** True if a record lacks its note, so that changes of leases or rights may be missing. */
-  lacksNotes = false
-  readonly #journal: Pick<Journal, 'next' | 'noteOf'>
+  readonly #journal: Journal
   #revision: number
+  #sequence: number
   #index: number
   /** The number of changes of the next revision that were read. */
   #shown = 0
 
-  constructor(journal: Pick<Journal, 'next' | 'noteOf'>, after: FeedPosition) {
+  constructor(journal: Journal, after: FeedPosition) {
     this.#journal = journal
     this.#revision = after.revision
+    this.#sequence = after.sequence
     this.#index = after.index
   }
 
   get position(): FeedPosition {
-    return { revision: this.#revision, index: this.#index }
+    return { revision: this.#revision, sequence: this.#sequence, index: this.#index }
   }
 
   get isWithinRevision(): boolean {
     return this.#shown > 0
   }
 
-  /** Reads the next few records, up to a revision. Returns none at the end, and undefined if the history is gone. */
-  read(machine: StateMachine, upTo: number): RevisionRecord[] | undefined {
-    if (this.#revision >= upTo) return this.#withoutChanges()
-    const cursor = machine.changesFrom(this.#revision + 1, this.#shown)
-    if (cursor === undefined) return undefined
-    const revisions = new Map<number, RecordedChange[]>()
-    const take = (change: Change): void => {
-      const changes = revisions.get(change.revision)
-      if (changes === undefined) revisions.set(change.revision, [copyOf(change)])
-      else changes.push(copyOf(change))
-    }
-    // The rest of a large revision comes by itself, so that a segment can end after it.
-    cursor.advance(PIECE_BYTES, take, this.isWithinRevision ? cursor.next + 1 : upTo + 1)
-    // A standby also passes the revisions of changes outside its prefix.
-    if (revisions.size === 0) revisions.set(upTo, [])
+  /** True if every change and every event after the position is still there. */
+  isComplete(machine: StateMachine): boolean {
+    const { compactedRevision, events, lineage, mirroring } = machine
+    const { trimmed, count } = mirroring.events
+    if (lineage.settled(this.#revision) < compactedRevision || this.#sequence < trimmed) return false
+    if (this.#sequence < count && events.read(this.#sequence + 1).revision < this.#revision) return false
+    const { lostUpTo } = this.#journal
+    return (
+      !needsJournal(machine) || lostUpTo < this.#revision || (lostUpTo === this.#revision && this.#index > 0)
+    )
+  }
 
+  /** True if there is nothing after the position. */
+  isAtEnd(machine: StateMachine): boolean {
+    return this.#revision >= machine.revision && this.#nextEvent(machine) === undefined
+  }
+
+  /** Reads the next few records, up to a revision. Returns none at the end, and undefined if some are gone. */
+  read(machine: StateMachine, upTo: number): RevisionRecord[] | undefined {
+    if (!this.isComplete(machine)) return undefined
+    const promotion = machine.lineage.ancestors.find(({ firstRevision }) => firstRevision > this.#revision)
+    const last = Math.max(this.#revision, Math.min(upTo, promotion?.lastRevision ?? Infinity))
     const records: RevisionRecord[] = []
-    for (const [revision, changes] of revisions) {
-      for (const record of this.#withoutChanges()) records.push(record)
-      const note = this.#journal.noteOf(revision)
-      this.lacksNotes ||= note === undefined
-      const offset = this.#shown
+    const cursor = this.#revision < last ? machine.changesFrom(this.#revision + 1, this.#shown) : undefined
+    if (cursor === undefined && this.#revision < last) return undefined
+    if (cursor === undefined || cursor.next > last) {
+      if (!this.#addEvents(records, machine, last)) return records
+      // A standby also passes the revisions of changes outside its prefix.
+      if (this.#revision < last) records.push(this.#reach(last))
+      if (promotion?.lastRevision === last && promotion.firstRevision <= upTo)
+        records.push(
+          { ...EMPTY_RECORD, revision: last, promotedTo: promotion.firstRevision },
+          this.#reach(promotion.firstRevision),
+        )
+      return records
+    }
+
+    const pieces = new Map<number, Piece>()
+    // The rest of a large revision comes by itself, so that a segment can end after it.
+    cursor.advance(
+      PIECE_BYTES,
+      (change) => this.#take(pieces, change),
+      this.isWithinRevision ? cursor.next + 1 : last + 1,
+    )
+    for (const [revision, { changes, leases }] of pieces) {
+      if (!this.#addEvents(records, machine, revision - 1)) break
+      const { timeMs, user } = this.#journal.noteOf(revision) ?? {}
       const more = cursor.shown > 0 && cursor.next === revision
-      const isFirst = offset === 0 && note?.after === this.#revision
-      const isLast = !more && note?.revision === revision
+      const sequence = this.#sequence || undefined
       records.push({
+        ...EMPTY_RECORD,
         revision,
-        timeMs: note?.timeMs,
-        user: note?.user,
+        timeMs,
+        user,
         changes,
-        offset,
+        offset: this.#shown,
         more,
-        leases: isFirst ? note.leases : note ? EMPTY_RECORD.leases : leasesOf(changes, machine),
-        endedLeases: isLast ? note.endedLeases : EMPTY_RECORD.endedLeases,
-        rights: isLast ? note.rights : undefined,
+        leases: [...leases.values()],
+        sequence,
       })
       this.#shown = more ? cursor.shown : 0
       if (!more) this.#revision = revision
@@ -79,23 +124,67 @@ export class Feed {
     return records
   }
 
-  #withoutChanges(): RevisionRecord[] {
-    const records: RevisionRecord[] = []
-    for (;;) {
-      const note = this.#journal.next(this.#revision, this.#index)
-      if (note === undefined || note.revision > this.#revision) return records
-      const { revision, timeMs, user, leases, endedLeases, rights } = note
-      records.push({ ...EMPTY_RECORD, revision, timeMs, user, leases, endedLeases, rights })
-      this.#index = note.index
+  #take(pieces: Map<number, Piece>, change: Change): void {
+    const { revision, key, value, createRevision, version, lease: id } = change
+    let piece = pieces.get(revision)
+    if (piece === undefined) pieces.set(revision, (piece = { changes: [], leases: new Map() }))
+    piece.changes.push({
+      key: Buffer.from(key),
+      value: value && Buffer.from(value),
+      createRevision,
+      version,
+      lease: id,
+    })
+    if (id === 0n || piece.leases.has(id)) return
+    // An older release kept the time to live in its journal instead of the change.
+    const lease = leaseOf(change) ?? this.#journal.noteOf(revision)?.leases.find((each) => each.id === id)
+    if (lease !== undefined) piece.leases.set(id, lease)
+  }
+
+  #reach(revision: number): RevisionRecord {
+    this.#revision = revision
+    return { ...EMPTY_RECORD, revision, sequence: this.#sequence || undefined }
+  }
+
+  /** Adds the events up to a revision, before which no change is left. Returns false if there are too many for now. */
+  #addEvents(records: RevisionRecord[], machine: StateMachine, upTo: number): boolean {
+    for (let bytes = 0; bytes < PIECE_BYTES;) {
+      const event = this.#nextEvent(machine)
+      if (event === undefined || event.revision > upTo) return true
+      const { index, revision, leases, endedLeases, rights, sequence } = event
+      const { timeMs, user } = this.#journal.noteAt(index) ?? {}
+      const granted = leases.filter(({ isOwn }) => !isOwn)
+      const record = {
+        ...EMPTY_RECORD,
+        revision,
+        timeMs,
+        user,
+        leases: granted,
+        endedLeases,
+        rights,
+        sequence,
+      }
+      records.push(record)
+      bytes += EVENT_BYTES + revisionRecord.sizeOf(record)
+      this.#revision = revision
+      this.#sequence = sequence ?? this.#sequence
+      this.#index = Math.max(this.#index, index)
     }
+    return false
+  }
+
+  #nextEvent(
+    machine: StateMachine,
+  ): (StoreEvent & { readonly index: number; readonly sequence?: number }) | undefined {
+    const older = needsJournal(machine) ? this.#journal.eventAfter(this.#revision, this.#index) : undefined
+    if (older !== undefined) return older
+    const { count, trimmed } = machine.mirroring.events
+    const sequence = Math.max(this.#sequence, trimmed) + 1
+    return sequence > count ? undefined : { ...machine.events.read(sequence), sequence }
   }
 }
 
-/** Stands in for a lost note, with the leases that still live. */
-function leasesOf(changes: readonly RecordedChange[], { leases }: StateMachine): RevisionRecord['leases'] {
-  return [...new Set(changes.map(({ lease }) => lease))].flatMap((id) => leases.find(id) ?? [])
-}
-
-function copyOf({ key, value, createRevision, version, lease }: Change): RecordedChange {
-  return { key: Buffer.from(key), value: value && Buffer.from(value), createRevision, version, lease }
+/** True while there may be events that only the journal has. */
+function needsJournal({ featureLevel, mirroring }: StateMachine): boolean {
+  return featureLevel < Level.Identity || mirroring.events.hasOlder
 }

@@ -2,6 +2,7 @@ import { appendFile, readFile, rename, rm, truncate } from 'node:fs/promises'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import {
+  bool,
   type Codec,
   list,
   mapped,
@@ -15,7 +16,10 @@ import {
 import { leaseId } from '../../wire/leases.ts'
 import { anyNumber, recordedLease, type RevisionRecord } from '../../wire/revision-record.ts'
 
-/** The facts about one entry, or about several in a row that have the same. */
+/**
+ * The facts about one entry, or about several in a row that have the same. It has leases and rights only below the feature level
+ * `Identity`.
+ */
 export interface Note extends Pick<RevisionRecord, 'endedLeases' | 'leases' | 'rights' | 'user'> {
   /** The last of the entries. */
   index: number
@@ -23,6 +27,8 @@ export interface Note extends Pick<RevisionRecord, 'endedLeases' | 'leases' | 'r
   readonly after: number
   revision: number
   timeMs: number | undefined
+  /** True if the entry changed leases or rights. Such a note is about no other entry. */
+  readonly isEvent: boolean
 }
 
 /** The notes since the previous page, up to an entry. */
@@ -41,6 +47,7 @@ const note = message<Note>({
   leases: [6, list(recordedLease, 'leases', anyNumber)],
   endedLeases: [7, list(leaseId, 'leases', anyNumber)],
   rights: [8, optional(ownBytes)],
+  isEvent: [9, bool],
 })
 
 /** The codec for a page. */
@@ -65,7 +72,7 @@ const FILE_BYTES = 4 * 1024 * 1024
 /** The place where a journal is kept over a restart. */
 export type JournalStore = Pick<JournalFile, 'append' | 'read' | 'remove' | 'written'>
 
-/** Keeps the journal over a restart, in two files of the data directory. They are not synced, because a loss only costs a base. */
+/** Keeps the journal over a restart, in two files of the data directory. They are not synced, because a loss only costs times and users. */
 export class JournalFile {
   readonly #newer: string
   readonly #older: string

@@ -1,10 +1,9 @@
-import type { Rights } from '../../kv/rights.ts'
+import { Level } from '../../kv/feature-level.ts'
 import type { StateMachine } from '../../kv/types.ts'
 import { EntryKind, type LogEntry } from '../../raft/types.ts'
 import { readTimeOfDay, readUser } from '../../wire/command.ts'
 import { decodeRecovery } from '../../wire/fast-writes.ts'
-import type { RecordedLease } from '../../wire/revision-record.ts'
-import { rightsTable } from '../../wire/rights.ts'
+import { hasEvent } from '../../wire/revision-record.ts'
 import type { JournalPage, Note } from './journal-file.ts'
 
 /** The memory for notes, and the estimated size of a note or a lease, in bytes. */
@@ -28,8 +27,8 @@ export interface JournalParts {
 }
 
 /**
- * The facts about recent revisions that the history lacks: time of day, user, leases and rights. Every node keeps them while an
- * archive is on, because any node may lead next.
+ * The facts about recent revisions that the history lacks: time of day and user. Every node keeps them while an archive is on,
+ * because any node may lead next. Below the feature level `Identity`, the journal also stands in for the `EventLog`.
  *
  * A node that applies an entry late cannot go by its own clock. It takes the time from the next stamp of the same leader, which
  * follows within a second. Without such a stamp, the time stays unknown.
@@ -39,16 +38,15 @@ export class Journal {
   lostUpTo = -1
   readonly #parts: JournalParts
   #notes: Note[] = []
+  /** Those that hold an event themselves. */
+  #events: Note[] = []
   #unsaved: Note[] = []
   #bytes = 0
   #machine!: StateMachine
   #index = 0
   #term = 0
   #revision = 0
-  #rights!: Rights
   #stampedAtMs = 0
-  #granted: RecordedLease[] = []
-  #ended: bigint[] = []
 
   /** @param pages those that were saved before a restart; undefined if the archive begins now */
   constructor(machine: StateMachine, parts: JournalParts, pages?: Iterable<JournalPage>) {
@@ -67,12 +65,6 @@ export class Journal {
     this.#index = Math.max(this.#index, machine.applied.index)
     this.#machine = machine
     this.#revision = machine.revision
-    this.#rights = machine.rights
-    machine.leases.observer = {
-      granted: ({ id, ttlMs, isOwn }) => void this.#granted.push({ id, ttlMs, isOwn }),
-      // A key's own lease goes with that key in a replay, too.
-      ended: ({ id, isOwn }) => void (isOwn || this.#ended.push(id)),
-    }
   }
 
   /** Takes note of an entry that has just been applied. */
@@ -87,13 +79,10 @@ export class Journal {
       else this.#note(entry, machine)
     }
     this.#revision = machine.revision
-    this.#rights = machine.rights
-    if (this.#granted.length > 0) this.#granted = []
-    if (this.#ended.length > 0) this.#ended = []
   }
 
-  #note(entry: LogEntry, { revision, rights }: StateMachine): void {
-    const onlyKeys = rights === this.#rights && this.#granted.length + this.#ended.length === 0
+  #note(entry: LogEntry, { revision, rights, events, featureLevel }: StateMachine): void {
+    const onlyKeys = events.latest === undefined
     if (onlyKeys && revision === this.#revision) return
     const { index, term } = entry
     const now = this.#parts.now()
@@ -107,15 +96,17 @@ export class Journal {
       last.index = index
       return
     }
+    const held = featureLevel < Level.Identity ? events.latest : undefined
     const note: Note = {
       index,
       after: this.#revision,
       revision,
       timeMs,
       user,
-      leases: this.#granted.length > 0 ? this.#granted : NONE,
-      endedLeases: this.#ended.length > 0 ? this.#ended : NONE,
-      rights: rights === this.#rights ? undefined : rightsTable.encode(rights.table),
+      isEvent: !onlyKeys,
+      leases: held?.leases ?? NONE,
+      endedLeases: held?.endedLeases ?? NONE,
+      rights: held?.rights,
     }
     this.#unsaved.push(note)
     this.#keep(note)
@@ -138,6 +129,7 @@ export class Journal {
     const { mostBytes = MOST_BYTES } = this.#parts
     if (this.#bytes > mostBytes) this.#shrink(0.75 * mostBytes)
     this.#notes.push(note)
+    if (holdsEvent(note)) this.#events.push(note)
     this.#bytes += sizeOf(note)
   }
 
@@ -159,42 +151,53 @@ export class Journal {
       this.lostUpTo = Math.max(this.lostUpTo, kept[count]!.revision)
     }
     this.#notes = kept.slice(count)
+    this.#events = this.#notes.filter(holdsEvent)
   }
 
   /** The note of the entry that made a revision; undefined if it is lost. */
   noteOf(revision: number): Note | undefined {
-    const note = this.#first((each) => each.revision >= revision)
+    const note = first(this.#notes, (each) => each.revision >= revision)
     return note !== undefined && note.after < revision ? note : undefined
   }
 
-  /** The first note of anything that happened after a revision was made, and after an entry. */
-  next(revision: number, index: number): Note | undefined {
-    return this.#first((note) => note.revision > revision || (note.after >= revision && note.index > index))
+  /** The note of an entry that caused an event; undefined if it is lost. */
+  noteAt(index: number): Note | undefined {
+    const note = first(this.#notes, (each) => each.index >= index)
+    return note?.index === index ? note : undefined
   }
 
-  /** Saves the newest notes, and stops observing. */
+  /** The first event at or after a revision, and after an entry, among those that only the journal has. */
+  eventAfter(revision: number, index: number): Note | undefined {
+    return first(this.#events, (note) => note.revision >= revision && note.index > index)
+  }
+
+  /** Saves the newest notes. */
   close(): void {
     this.#save()
-    this.#machine.leases.observer = undefined
   }
+}
 
-  #first(isReached: (note: Note) => boolean): Note | undefined {
-    let low = 0
-    for (let high = this.#notes.length; low < high;) {
-      const middle = (low + high) >>> 1
-      if (isReached(this.#notes[middle]!)) high = middle
-      else low = middle + 1
-    }
-    return this.#notes[low]
+function first(notes: readonly Note[], isReached: (note: Note) => boolean): Note | undefined {
+  let low = 0
+  for (let high = notes.length; low < high;) {
+    const middle = (low + high) >>> 1
+    if (isReached(notes[middle]!)) high = middle
+    else low = middle + 1
   }
+  return notes[low]
 }
 
 function sizeOf({ leases, endedLeases, rights }: Note): number {
   return ITEM_BYTES * (1 + leases.length + endedLeases.length) + (rights?.length ?? 0)
 }
 
-function hasOnlyKeys({ leases, endedLeases, rights }: Note): boolean {
-  return leases.length + endedLeases.length === 0 && rights === undefined
+function hasOnlyKeys(note: Note): boolean {
+  return !note.isEvent && !hasEvent(note)
+}
+
+/** Older releases also noted the leases that go with their key. */
+function holdsEvent({ leases, endedLeases, rights }: Note): boolean {
+  return leases.some(({ isOwn }) => !isOwn) || endedLeases.length > 0 || rights !== undefined
 }
 
 function canExtend(note: Note | undefined, after: number, user: string | undefined): note is Note {

@@ -15,6 +15,7 @@ interface FollowOptions {
   readonly prefix?: string
   readonly promote?: boolean
   readonly force?: boolean
+  readonly recopy?: boolean
 }
 
 /** `balsa follow [SOURCE]`: makes a cluster the standby of another one, shows its lag, or promotes it. */
@@ -26,16 +27,20 @@ export function addFollow(program: Command, invocation: Invocation): void {
     .option('--prefix <prefix>', 'only the keys with this prefix (default: all)')
     .option('--promote', 'stop following, for good, and take writes')
     .option('--force', 'promote even if the copy is incomplete')
+    .option('--recopy', 'copy a source that cannot be verified; deletes keys that the source lacks')
   command.action(
-    async (source: string | undefined, { prefix, promote = false, force = false }: FollowOptions) => {
+    async (
+      source: string | undefined,
+      { prefix, promote = false, force = false, recopy = false }: FollowOptions,
+    ) => {
       if (promote && source !== undefined) throw new UsageError('give a source or --promote, not both')
       if (force && !promote) throw new UsageError('--force goes with --promote')
-      if (source === '' || (prefix !== undefined && source === undefined))
+      if (source === '' || ((prefix !== undefined || recopy) && source === undefined))
         throw new UsageError('give the address of the cluster to follow')
       await withClient(command, invocation, async (call) => {
         if (source === undefined && !promote) return show(call)
         const { options } = call
-        const request = { source: source ?? '', prefix: Buffer.from(prefix ?? ''), promote, force }
+        const request = { source: source ?? '', prefix: Buffer.from(prefix ?? ''), promote, force, recopy }
         const timeoutMs = options.isTimeoutGiven ? options.timeoutMs : FOLLOW_MS
         const { revision, lastRevision } = await askFollow(request, { ...options, timeoutMs })
         const words = promote

@@ -340,7 +340,7 @@ async function newCluster(
   }
   checkComplete(mirroring, disk.path, flags)
   const { makeNewCluster } = await import('../../storage/recovery/new-cluster.ts')
-  const revision = await makeNewCluster(disk, systemClock({ keepAlive: true }), {
+  const { revision, archive } = await makeNewCluster(disk, systemClock({ keepAlive: true }), {
     identity: identity!,
     log: log!,
   })
@@ -349,7 +349,10 @@ async function newCluster(
     revision,
     meaning:
       `The directory is a new cluster now. ${identity!.nodeId} is its only member. ` +
-      `It continues at revision ${revision}, far above all that the old cluster can have reached.`,
+      `It continues at revision ${revision}, far above all that the old cluster can have reached.` +
+      (archive
+        ? ` Its archive continues in a new folder, ${archive.location}/${archive.folder}; the old one is kept.`
+        : ''),
     remedy:
       'Start the node as before. Let others join it with empty directories: balsa serve --id ID --join HOST:PORT. ' +
       'Never start the old directories of the other nodes again.',

@@ -186,8 +186,10 @@ async function restore(
       const { clusterName, revision, warnings } = outcome
       const nodes = plan.nodes.map(({ id }) => id)
       const done = { clusterName, nodes, revision, ...outcome.json }
+      const isProvisional =
+        nodes.length < plan.members.length && flags.firstRevision === undefined && !flags.final
       const words =
-        `Restored ${outcome.words},\nas the new cluster "${clusterName}", which continues at revision ${revision}. ` +
+        `Restored ${outcome.words},\nas the new cluster "${clusterName}", which continues at revision ${revision}${isProvisional ? ' or above' : ''}. ` +
         plan.advice
       await write(context.stdout, `${json ? JSON.stringify(done) : words}\n`)
       for (const warning of warnings) await write(context.stderr, `balsa: ${warning}\n`)
@@ -331,16 +333,25 @@ async function fromArchive(
   }
 }
 
-function idOf({ revision, base, untilMs }: Moment): string {
-  return `${revision}-${base.timeMs}-${untilMs}`
+function idOf({ revision, base, untilMs, reached = 0 }: Moment): string {
+  return `${revision}-${base.timeMs}-${untilMs}${reached > revision ? `-${reached}` : ''}`
 }
 
-function momentOf(id: string, { catalog, archive }: Timeline): Moment {
-  const [, revision = 0, baseMs, untilMs = 0] = /^(\d+)-(\d+)-(\d{13})$/.exec(id)?.map(Number) ?? []
+function momentOf(id: string, { catalog, archive, end }: Timeline): Moment {
+  const [, revision = 0, baseMs, untilMs = 0, later] =
+    /^(\d+)-(\d+)-(\d{13})(?:-(\d+))?$/.exec(id)?.map(Number) ?? []
   const base = catalog.bases.findLast((base) => base.timeMs === baseMs && base.revision <= revision)
   if (base === undefined)
     throw new UsageError(`${archive.location} has no moment ${id}. Leave out --moment to be told one`)
-  return { base, revision, untilMs }
+  const reached = later || revision
+  // Writes alone do not get this far.
+  if (end.revision - reached > 2 ** 39) {
+    throw new UsageError(
+      `the moment ${id} does not account for a promotion, so revisions could go back. ` +
+        'Leave out --moment to be told another, and restore all members with that',
+    )
+  }
+  return { base, revision, untilMs, reached }
 }
 
 /** Carries out the plan. If that fails, removes everything that was created. */

@@ -2,7 +2,8 @@ import type { Clock } from '../../clock.ts'
 import type { Holdings, Holding } from '../../wire/fast-writes.ts'
 import type { Addresses } from './endpoints.ts'
 import type { Connector } from '../runtime.ts'
-import { type FollowedCluster, isSame } from './followed-cluster.ts'
+import { mayBeSame } from '../../wire/kinship.ts'
+import type { FollowedCluster } from './followed-cluster.ts'
 import { NodeStream, type NodeStreamEvents } from './node-stream.ts'
 
 /** Milliseconds that a node has to say hello. */
@@ -58,12 +59,12 @@ export class Followers implements NodeStreamEvents {
    * @param size that of the request, in bytes
    */
   copy(id: number, command: Uint8Array, size: number, leader: NodeStream): boolean {
-    const { leader: hint, clusterId } = leader.hello!
+    const { leader: hint } = leader.hello!
     let isSent = false
     for (const stream of this.#streams.values()) {
       const { hello } = stream
       if (hello === undefined || hello.nodeId === hint?.id || stream.congested) continue
-      if (!isSame(hello.clusterId, clusterId)) continue
+      if (!mayBeSame(hello, leader.hello!)) continue
       stream.add({ id, body: { type: 'hold', command } }, size)
       isSent = true
     }

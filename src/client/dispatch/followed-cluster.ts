@@ -1,5 +1,6 @@
 import type { Clock } from '../../clock.ts'
 import { RestoredError, UnavailableError, WrongClusterError } from '../../errors.ts'
+import { kinshipOf, mayBeSame } from '../../wire/kinship.ts'
 import { NO_BYTES } from '../../wire/protobuf.ts'
 import type { ClusterIds } from '../../wire/types.ts'
 import type { ServerHello } from '../../wire/frames.ts'
@@ -21,8 +22,7 @@ const MEMORY_MS = 2000
 export class FollowedCluster {
   readonly #given: readonly string[]
   readonly #clock: Clock
-  #id: Uint8Array = NO_BYTES
-  #ancestors: readonly Uint8Array[] = []
+  #ids: ClusterIds = { clusterId: NO_BYTES, ancestors: [] }
   readonly #restored: ((why: RestoredError) => void)[] = []
   /** The addresses that lead to other clusters, and when that was last seen. Empty once a node of the right one answers. */
   readonly #strangers = new Map<string, number>()
@@ -37,11 +37,11 @@ export class FollowedCluster {
 
   /** Empty until the client relies on a node. */
   get id(): Uint8Array {
-    return this.#id
+    return this.#ids.clusterId
   }
 
   get ids(): ClusterIds {
-    return { clusterId: this.#id, ancestors: this.#ancestors }
+    return this.#ids
   }
 
   /** Calls `listener` whenever the client moves on to a cluster that continues the old one. */
@@ -53,12 +53,16 @@ export class FollowedCluster {
    * The client is about to rely on a node of this cluster. The first such node decides which cluster is followed. Returns false
    * if that is another one.
    */
-  follow({ clusterId, ancestors }: ClusterIds): boolean {
-    if (this.#id.length === 0) {
-      this.#id = clusterId
-      this.#ancestors = ancestors
-    }
-    return isSame(clusterId, this.#id)
+  follow(cluster: ClusterIds): boolean {
+    if (cluster === this.#ids) return true
+    if (this.id.length > 0 && kinshipOf(cluster, this.#ids) !== 'same') return false
+    this.#learn(cluster)
+    return true
+  }
+
+  /** A new member knows neither identity nor ancestors before it has the state. */
+  #learn(cluster: ClusterIds): void {
+    if (cluster.ancestors.length >= this.#ids.ancestors.length) this.#ids = cluster
   }
 
   /**
@@ -66,26 +70,26 @@ export class FollowedCluster {
    * WrongClusterError means that other nodes are not worth a try either.
    */
   met(endpoint: string, cluster: ClusterIds): UnavailableError | WrongClusterError | undefined {
-    const { clusterId, ancestors } = cluster
-    if (this.#id.length === 0) return undefined
-    if (isSame(clusterId, this.#id)) {
-      this.#strangers.clear()
-      // A new member does not know them before it has the state.
-      if (ancestors.length > 0) this.#ancestors = ancestors
-      return undefined
+    if (this.id.length === 0) return undefined
+    switch (kinshipOf(cluster, this.#ids)) {
+      case 'same':
+        this.#strangers.clear()
+        this.#learn(cluster)
+        return undefined
+      case 'unconfirmed':
+        return new UnavailableError(`${endpoint} does not have the data of this client's cluster yet`)
+      case 'successor':
+        this.#moveOn(cluster)
+        return new UnavailableError('the cluster was restored a moment ago')
+      case 'ancestor':
+        return new UnavailableError(`${endpoint} has the data from before the cluster was restored`)
+      case 'unrelated':
+        return this.#metStranger(endpoint)
     }
-    if (includes(ancestors, this.#id)) {
-      this.#moveOn(cluster)
-      return new UnavailableError('the cluster was restored a moment ago')
-    }
-    if (includes(this.#ancestors, clusterId))
-      return new UnavailableError(`${endpoint} has the data from before the cluster was restored`)
-    return this.#metStranger(endpoint)
   }
 
-  #moveOn({ clusterId, ancestors }: ClusterIds): void {
-    this.#id = clusterId
-    this.#ancestors = ancestors
+  #moveOn(cluster: ClusterIds): void {
+    this.#ids = cluster
     this.#strangers.clear()
     const why = new RestoredError('the cluster was restored: read the present again, and watch from there')
     for (const listener of this.#restored) listener(why)
@@ -105,16 +109,6 @@ export class FollowedCluster {
         'correct the endpoints, or create a new client',
     )
   }
-}
-
-/** True if both are the id of the same cluster. */
-export function isSame(one: Uint8Array, other: Uint8Array): boolean {
-  return Buffer.compare(one, other) === 0
-}
-
-/** True if the id of a cluster is among others. */
-export function includes(ids: readonly Uint8Array[], wanted: Uint8Array): boolean {
-  return ids.some((id) => isSame(id, wanted))
 }
 
 /** Milliseconds that a node has to say to which cluster it belongs. */
@@ -185,7 +179,7 @@ export class FirstContact {
     const [largest] = clusters
     if (largest === undefined) return undefined
     if (clusters.length > 1 && !this.#isMost(largest)) return mixed(clusters)
-    const isSole = [...found.values()].every(({ clusterId }) => isSame(clusterId, largest.ids.clusterId))
+    const isSole = [...found.values()].every((hello) => mayBeSame(hello, largest.ids))
     if (!isSole) this.#cluster.follow(largest.ids)
     this.#isSettled = true
     return undefined
@@ -222,14 +216,15 @@ interface Met {
 
 /** The clusters of nodes that have answered, the one with most addresses first. Those that another one continues do not count. */
 function clustersIn(found: ReadonlyMap<string, ServerHello>, given: readonly string[]): readonly Met[] {
-  const hellos = [...found.values()]
+  // Those with an identity first, so that they stand for their clusters.
+  const hellos = [...found.values()].sort((one, other) => Number(!one.identity) - Number(!other.identity))
   const current = hellos.filter(
-    ({ clusterId }, index) =>
-      hellos.findIndex((other) => isSame(other.clusterId, clusterId)) === index &&
-      !hellos.some(({ ancestors }) => includes(ancestors, clusterId)),
+    (hello, index) =>
+      hellos.findIndex((other) => mayBeSame(other, hello)) === index &&
+      !hellos.some((other) => !mayBeSame(other, hello) && kinshipOf(other, hello) === 'successor'),
   )
   const clusters = current.map((ids): Met => {
-    const own = hellos.filter(({ clusterId }) => isSame(clusterId, ids.clusterId))
+    const own = hellos.filter((hello) => mayBeSame(hello, ids))
     // A node that does not answer belongs to the cluster whose nodes know its address.
     const leadsTo = (address: string): boolean => {
       const hello = found.get(address)

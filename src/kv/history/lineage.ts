@@ -1,20 +1,15 @@
 import { crc32 } from 'node:zlib'
 import { Reader, Writer } from '../../wire/protobuf.ts'
+import type { ClusterRef } from '../../wire/types.ts'
 
-/** A new cluster's revisions begin this far after the inherited ones if nothing else is asked for. See `Lineage`. */
-const REVISION_GAP = 2 ** 40
+/** The maximum number of ancestors that a cluster names to others. It may be restored every night. */
+const MAX_NAMED_ANCESTORS = 64
 
-/** The highest revision at which a cluster can begin. It leaves room for its own, and for another restore. */
-export const MAX_FIRST_REVISION = Number.MAX_SAFE_INTEGER - REVISION_GAP
-
-/** The revision at which the successor of a cluster begins: `wanted`, if that is possible. */
-export function revisionAfterGap(lastRevision: number, wanted: number): number {
-  return wanted > lastRevision && wanted <= MAX_FIRST_REVISION ? wanted : lastRevision + REVISION_GAP
-}
-
-/** A cluster whose state became that of another one: by a restore, a promotion, or `recover --force-new-cluster`. */
-export interface Ancestor {
-  readonly clusterId: Uint8Array
+/**
+ * A cluster whose state became that of another one: by a restore, a promotion, or `recover --force-new-cluster`. Both revisions
+ * are 0 for one whose state came by way of a standby's source, so that it leaves no gap here.
+ */
+export interface Ancestor extends ClusterRef {
   /** The last of its revisions that was inherited. */
   readonly lastRevision: number
   /** The revision at which its successor began. The successor's first write got the one after it. */
@@ -22,7 +17,7 @@ export interface Ancestor {
 }
 
 /**
- * The clusters that this one continues, the oldest first. It is a value, and a part of the replicated state.
+ * The identity of a cluster, and the clusters that it continues, the oldest first. It is a value, and a part of the replicated state.
  *
  * The old cluster may have gone on after the backup, so that its clients know of revisions that nobody inherited. If its
  * successor gave these numbers to other changes, a client that watches from there on would hear of nothing for a long time,
@@ -34,18 +29,18 @@ export class Lineage {
   static readonly NONE = new Lineage([])
 
   readonly ancestors: readonly Ancestor[]
-  /** The ids of the ancestors, the newest first. */
-  readonly clusterIds: readonly Uint8Array[]
-  /** As stored; empty if there are no ancestors. */
+  /** Undefined until the cluster's first leader at the feature level `Identity` has chosen it. */
+  readonly identity: Uint8Array | undefined
+  /** As stored; empty if there is neither. */
   readonly encoded: Uint8Array
   readonly checksum: number
   /** For each ancestor, how many revisions the gaps up to and including its own have skipped. */
   readonly #skipped: readonly number[]
 
-  constructor(ancestors: readonly Ancestor[]) {
+  constructor(ancestors: readonly Ancestor[], identity?: Uint8Array) {
     this.ancestors = ancestors
-    this.clusterIds = ancestors.map(({ clusterId }) => clusterId).reverse()
-    this.encoded = encode(ancestors)
+    this.identity = identity
+    this.encoded = encode(ancestors, identity)
     this.checksum = this.encoded.length === 0 ? 0 : crc32(this.encoded)
     let skipped = 0
     this.#skipped = ancestors.map(
@@ -56,12 +51,19 @@ export class Lineage {
   /** Throws a WireError if the bytes are not those of `encoded`. */
   static decode(encoded: Uint8Array): Lineage {
     const ancestors: Ancestor[] = []
+    let identity: Uint8Array | undefined
     const reader = new Reader(encoded)
     for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
       if (tag === 0x0a) ancestors.push(readAncestor(reader.nested()))
+      else if (tag === 0x12) identity = Uint8Array.from(reader.bytes())
       else reader.skip(tag)
     }
-    return ancestors.length === 0 ? Lineage.NONE : new Lineage(ancestors)
+    return encoded.length === 0 ? Lineage.NONE : new Lineage(ancestors, identity)
+  }
+
+  /** The ancestors that the cluster names to clients and standbys, the newest first. */
+  get namedAncestors(): readonly ClusterRef[] {
+    return this.ancestors.slice(-MAX_NAMED_ANCESTORS).reverse()
   }
 
   /** The first revision from this one on that is in no gap. */
@@ -100,15 +102,17 @@ export class Lineage {
   }
 }
 
-function encode(ancestors: readonly Ancestor[]): Uint8Array {
+function encode(ancestors: readonly Ancestor[], identity: Uint8Array | undefined): Uint8Array {
   const writer = new Writer(ancestors.length * 48)
-  for (const { clusterId, lastRevision, firstRevision } of ancestors) {
+  for (const ancestor of ancestors) {
     const begun = writer.begin(1)
-    writer.bytes(1, clusterId)
-    writer.uint(2, lastRevision)
-    writer.uint(3, firstRevision)
+    writer.bytes(1, ancestor.clusterId)
+    writer.uint(2, ancestor.lastRevision)
+    writer.uint(3, ancestor.firstRevision)
+    if (ancestor.identity !== undefined) writer.bytes(4, ancestor.identity)
     writer.end(begun)
   }
+  if (identity !== undefined) writer.bytes(2, identity)
   return writer.finish()
 }
 
@@ -119,6 +123,7 @@ function readAncestor(reader: Reader): Ancestor {
     if (tag === 0x0a) ancestor.clusterId = Uint8Array.from(reader.bytes())
     else if (tag === 0x10) ancestor.lastRevision = reader.uint()
     else if (tag === 0x18) ancestor.firstRevision = reader.uint()
+    else if (tag === 0x22) Object.assign(ancestor, { identity: Uint8Array.from(reader.bytes()) })
     else reader.skip(tag)
   }
   return ancestor

@@ -1,5 +1,6 @@
 import { crc32 } from 'node:zlib'
 import { bytesFieldSize, NO_BYTES, Reader, varintSize, WireError } from '../../wire/protobuf.ts'
+import type { RecordedLease } from '../../wire/revision-record.ts'
 import type { KeyEntry } from '../../wire/types.ts'
 import { SEAL_SIZE } from '../layout.ts'
 
@@ -12,6 +13,10 @@ export interface ChangeNumbers {
   readonly version: number
   /** The lease that the key got; 0n for none. */
   readonly lease: bigint
+  /** The lease's time to live, so that a replay needs no lease that may have ended. Missing or 0 in changes of older releases. */
+  readonly ttlMs?: number
+  /** True if the lease ends with its last key. */
+  readonly isOwnLease?: boolean
 }
 
 /** One change of one key. */
@@ -33,6 +38,11 @@ export function entryOf({
   return { key, value, createRevision, modRevision: revision, version, lease }
 }
 
+/** The lease of a change; undefined if it has none, or did not record its time to live. */
+export function leaseOf({ lease: id, ttlMs, isOwnLease = false }: ChangeNumbers): RecordedLease | undefined {
+  return ttlMs ? { id, ttlMs, isOwn: isOwnLease } : undefined
+}
+
 /** Tag of a change in its row. */
 const CHANGE = 0x0a
 
@@ -51,7 +61,13 @@ function bodySize(key: Uint8Array, value: Uint8Array | undefined, numbers: Chang
   if (value === undefined) return size
   const { createRevision, version, lease } = numbers
   const created = 2 + varintSize(createRevision) + varintSize(version)
-  return size + created + (lease === 0n ? 0 : LEASE_SIZE) + CHECKSUM_SIZE + bytesFieldSize(value.length)
+  return (
+    size + created + (lease === 0n ? 0 : leaseSize(numbers)) + CHECKSUM_SIZE + bytesFieldSize(value.length)
+  )
+}
+
+function leaseSize({ ttlMs, isOwnLease }: ChangeNumbers): number {
+  return LEASE_SIZE + (ttlMs ? 1 + varintSize(ttlMs) : 0) + (isOwnLease ? 2 : 0)
 }
 
 /**
@@ -67,6 +83,7 @@ function bodySize(key: Uint8Array, value: Uint8Array | undefined, numbers: Chang
  *       // The rest is absent if the key was deleted.
  *       uint64 create_revision = 2; uint64 version = 3;
  *       fixed64 lease = 7;     // absent if there is none
+ *       uint64 ttl_ms = 8; bool is_own_lease = 9;
  *       fixed32 checksum = 4;  // the CRC32 of the fields 5 and 6, by which replicas compare their states
  *       bytes value = 6;
  *     }
@@ -87,6 +104,8 @@ export function writeChange(
     if (numbers.lease !== 0n) {
       bytes[at] = 0x39
       at = bytes.writeBigUInt64LE(numbers.lease, at + 1)
+      if (numbers.ttlMs) at = putField(bytes, at, 0x40, numbers.ttlMs)
+      if (numbers.isOwnLease) at = putField(bytes, at, 0x48, 1)
     }
     checksum = at + 1
     at += CHECKSUM_SIZE
@@ -138,6 +157,8 @@ export class RowReader implements Change {
   createRevision = 0
   version = 0
   lease = 0n
+  ttlMs = 0
+  isOwnLease = false
   /** The checksum of key and value; 0 if the key was deleted. */
   checksum = 0
   /** The bytes that the change takes in its row. */
@@ -164,8 +185,9 @@ export class RowReader implements Change {
     if (end > reader.end) throw new WireError('a row ends within a change')
     this.position++
     this.size = end - start
-    this.createRevision = this.version = this.checksum = 0
+    this.createRevision = this.version = this.checksum = this.ttlMs = 0
     this.lease = 0n
+    this.isOwnLease = false
     this.#valueStart = -1
     while (reader.position < end) {
       const { position } = reader
@@ -184,7 +206,9 @@ export class RowReader implements Change {
         const length = reader.uint()
         this.#valueStart = reader.position
         reader.position = this.#valueEnd = this.#valueStart + length
-      } else reader.skip(tag)
+      } else if (tag === 0x40) this.ttlMs = reader.uint()
+      else if (tag === 0x48) this.isOwnLease = reader.bool()
+      else reader.skip(tag)
     }
     if (reader.position !== end) throw new WireError('a change is longer than it says')
     return true

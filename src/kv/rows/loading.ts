@@ -182,7 +182,7 @@ class Loading {
  * checkpoint that was never finished are gone: the store removes them when it is opened.
  */
 export async function assertEmpty(reader: StateReader): Promise<void> {
-  for (const prefix of [Prefix.Row, Prefix.Session, Prefix.Lease]) {
+  for (const prefix of [Prefix.Row, Prefix.Session, Prefix.Lease, Prefix.Event]) {
     for await (const page of reader.scan(prefixBytes(prefix))) {
       if (page.length > 0) throw damaged(META_KEY, 'it is missing, but there are other records')
     }

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { type Clock, timeOfDay } from '../../clock.ts'
 import { ConfigurationError, WrongDirectoryError } from '../../errors.ts'
 import type { Rights } from '../../kv/rights.ts'
+import { MAX_FIRST_REVISION, revisionOfNow } from '../../kv/succession.ts'
 import type { LogPosition, NodeId } from '../../raft/types.ts'
 import { FIRST_STATE, LOG, LOG_OPTIONS } from '../data-directory.ts'
 import { writeFailure } from '../disk-failure.ts'
@@ -17,7 +18,7 @@ import {
   writeIdentity,
   writeUnfinished,
 } from '../identity.ts'
-import { type Beginning, inheritState, MAX_FIRST_REVISION, revisionOfNow } from '../state/inherited-state.ts'
+import { type Beginning, inheritState } from '../state/inherited-state.ts'
 import { LevelLogStore } from '../log/level-log-store.ts'
 import { LevelStateStore } from '../state/level-state-store.ts'
 import { Mark, MARK_FILE } from '../log/mark.ts'
@@ -54,7 +55,7 @@ export interface NewCluster {
   readonly nameOf: (oldName: string) => string
   /**
    * The revision at which the new cluster begins: the same for all its members. Default: `revisionOfNow` if all are restored at
-   * once, otherwise one that is derived from the backup
+   * once, otherwise the clock of its first leader
    */
   readonly firstRevision?: number | undefined
   /** All members of the new cluster. */
@@ -98,15 +99,18 @@ export async function restoreBackup(restoring: Restoring): Promise<Restored> {
   }
   const summary = await closing(store, () => readBackup(source, { name, destination, begun }))
   if (isOld) await convertInPlace(await NodeDisk.open(first.path), clock)
+  let { mirroring } = summary.meta
   if (changes !== undefined) {
     const state = new LevelStateStore({ disk: first, name: FIRST_STATE, clock, createIfMissing: false })
     await state.open()
-    await closing(state, () => replayChanges(state, changes))
+    const replayed = await closing(state, () => replayChanges(state, changes))
+    // The changes may include a promotion.
+    mirroring = { ...mirroring, following: replayed.mirroring.following }
   }
   const clusterId = Buffer.from(summary.head.clusterId, 'hex')
-  const { boundary, revision } = await inherit(restoring, first, clusterId)
+  const { boundary, revision } = await inherit(restoring, first, clusterId, changes?.reached)
   await finishNodes(restoring, disks, clusterName, boundary)
-  return { ...summary, revision }
+  return { ...summary, meta: { ...summary.meta, mirroring }, revision }
 }
 
 export interface EtcdRestoring extends NewCluster {
@@ -152,11 +156,18 @@ async function beginNodes({
   return disks as Disks
 }
 
-function inherit(cluster: NewCluster, disk: Disk, clusterId: Uint8Array): Promise<Beginning> {
+function inherit(
+  cluster: NewCluster,
+  disk: Disk,
+  clusterId: Uint8Array,
+  reached?: number,
+): Promise<Beginning> {
   const { nodes, members, clock } = cluster
   const { firstRevision = nodes.length === members.length ? revisionOfNow(timeOfDay(clock)) : undefined } =
     cluster
-  return inheritState(disk, FIRST_STATE, clock, { clusterId, firstRevision })
+  // An operator's own choice only has to be above the state.
+  const known = cluster.firstRevision === undefined ? reached : undefined
+  return inheritState(disk, FIRST_STATE, clock, { clusterId, firstRevision, reached: known })
 }
 
 async function finishNodes(

@@ -1,6 +1,8 @@
 import { randomBytes as randomBytesOfSystem } from 'node:crypto'
 import { type Clock, timeOfDay } from '../../clock.ts'
 import { WrongDirectoryError } from '../../errors.ts'
+import { revisionOfNow } from '../../kv/succession.ts'
+import { newArchiveFolder } from '../../wire/mirroring.ts'
 import {
   drawIncarnation as drawIncarnationOfSystem,
   identityAlone,
@@ -8,7 +10,7 @@ import {
   writeIdentity,
   type Identity,
 } from '../identity.ts'
-import { inheritState, revisionOfNow, type Beginning } from '../state/inherited-state.ts'
+import { inheritState, type Beginning } from '../state/inherited-state.ts'
 import { PeersFile } from '../peers-file.ts'
 import { clearVerdict } from '../verdict-file.ts'
 import { StartsFile } from '../starts-file.ts'
@@ -33,7 +35,7 @@ export interface Randomness {
  *
  * A crash leaves the directory as it was, or as one on which no node starts until this has been done again.
  *
- * Returns the revision at which the new cluster begins. Throws WrongDirectoryError if the directory holds nothing, DiskError and
+ * Returns the revision at which the new cluster begins, and its archive. Throws WrongDirectoryError if the directory holds nothing, DiskError and
  * DiskFullError.
  */
 export async function makeNewCluster(
@@ -41,7 +43,7 @@ export async function makeNewCluster(
   clock: Clock,
   { identity, log }: { readonly identity: Identity; readonly log: WholeLog },
   { drawIncarnation = drawIncarnationOfSystem, randomBytes = randomBytesOfSystem }: Randomness = {},
-): Promise<number> {
+): Promise<Pick<Beginning, 'archive' | 'revision'>> {
   if (log.recovered.last.index === 0) {
     throw new WrongDirectoryError(
       `${disk.path} holds nothing yet: start a new cluster with an empty directory`,
@@ -52,10 +54,14 @@ export async function makeNewCluster(
   try {
     const { store } = await copyState(disk, clock, log, name)
     await store.close()
-    const { clusterId } = identity
+    const { clusterId, clusterName } = identity
+    const nowMs = timeOfDay(clock)
+    // The old folder may have revisions that this node never got, so the two histories must stay apart.
+    const archiveFolder = newArchiveFolder(clusterName, nowMs, randomBytes(4))
     beginning = await inheritState(disk, name, clock, {
       clusterId,
-      firstRevision: revisionOfNow(timeOfDay(clock)),
+      firstRevision: revisionOfNow(nowMs),
+      archiveFolder,
     })
   } catch (error) {
     // If this fails, too, the next start removes it.
@@ -63,12 +69,12 @@ export async function makeNewCluster(
     throw error
   }
   await writeFormerIdentity(disk, identity)
-  const { boundary, revision } = beginning
+  const { boundary, revision, archive } = beginning
   const reset = { boundary, keepSuffix: false, directory: name }
   await log.store.append([{ id: 1, hardState: undefined, reset, entries: [] }])
   await (await PeersFile.create(disk)).close()
   await (await StartsFile.open(disk, drawIncarnation)).forgetPeers()
   await clearVerdict(disk)
   await writeIdentity(disk, identityAlone(identity, randomBytes(16), drawIncarnation()))
-  return revision
+  return { revision, archive }
 }

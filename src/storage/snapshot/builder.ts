@@ -303,12 +303,13 @@ export interface RowChecker {
 class SameRows implements RowChecker {
   readonly #meta: SnapshotMeta
   readonly #hasher = new StateHasher()
-  /** The number of rows of changes that are still to come. The hash does not cover what is past. */
+  /** The number of rows of changes and of events that are still to come. The hash does not cover what is past. */
   #rowsLeft: number
 
   constructor(meta: SnapshotMeta) {
     this.#meta = meta
-    this.#rowsLeft = decodeMeta(meta.encoded).rows
+    const { rows, mirroring } = decodeMeta(meta.encoded)
+    this.#rowsLeft = rows + mirroring.events.count - mirroring.events.trimmed
   }
 
   get keys(): number {
@@ -321,7 +322,7 @@ class SameRows implements RowChecker {
 
   add({ key, value, present }: SnapshotRow): readonly StateChange[] {
     this.#hasher.add(key, value, present)
-    if (key[0] === Prefix.Row) this.#rowsLeft--
+    if (key[0] === Prefix.Row || key[0] === Prefix.Event) this.#rowsLeft--
     return [[key, value]]
   }
 

@@ -1,31 +1,38 @@
 import type { Clock } from '../../clock.ts'
 import { DamagedDataError } from '../../errors.ts'
 import { Level } from '../../kv/feature-level.ts'
-import { Lineage, MAX_FIRST_REVISION, revisionAfterGap } from '../../kv/history/lineage.ts'
+import { Lineage } from '../../kv/history/lineage.ts'
 import { decodeMeta, encodeMeta, type Meta, META_KEY, Prefix, prefixBytes } from '../../kv/layout.ts'
+import {
+  continued,
+  MAX_FIRST_REVISION,
+  provisionalRevision,
+  revisionAfter,
+  sourcesOf,
+} from '../../kv/succession.ts'
 import type { StateChange } from '../../kv/types.ts'
 import type { LogPosition } from '../../raft/types.ts'
+import { type ArchiveSettings, NO_MIRRORING } from '../../wire/mirroring.ts'
 import type { Disk } from '../disk.ts'
 import { LevelStateStore } from './level-state-store.ts'
 
-export { MAX_FIRST_REVISION }
-
 /**
- * A new cluster's log begins this far after the last entry of the state that it inherits. A session's id is the index of
- * the entry that opened it. The gap keeps the new cluster's sessions apart from those that the old cluster opened later.
+ * A new cluster's log begins this far after the last entry of the state that it inherits. Until it has an identity, the
+ * id of a session or a lease is the index of its entry. The gap keeps those apart from ids that the old cluster gave out later.
  * So a client that still holds an old session gets SESSION_EXPIRED, and never another client's answers. The old cluster
  * would have to write 50,000 entries a second for 250 days to bridge the gap.
  */
 const INDEX_GAP = 2 ** 40
 
-/** A clock that shows an earlier time than this, in milliseconds since 1970, was never set. Some machines start at 1970. */
-const EARLIEST_MS = Date.UTC(2026, 0)
-
 /** The cluster that a state is taken from, and where the new one begins. */
 export interface Inheritance {
   readonly clusterId: Uint8Array
-  /** The revision at which the new cluster begins, if it is after the inherited ones. Default: REVISION_GAP after them */
+  /** The new cluster's first revision, if that is above all that are known. Default: its first leader chooses one. */
   readonly firstRevision?: number | undefined
+  /** The highest revision that the old cluster is known to have reached after this state. */
+  readonly reached?: number | undefined
+  /** Names a new folder in which the archive continues, if the state has one. Default: the archive is turned off. */
+  readonly archiveFolder?: string
 }
 
 /** The beginning of a cluster that has inherited its state. */
@@ -33,22 +40,12 @@ export interface Beginning {
   /** The position after which its log begins. */
   readonly boundary: LogPosition
   readonly revision: number
+  readonly archive: ArchiveSettings | undefined
 }
 
 /**
- * The revision at which a cluster that is made now begins: the microseconds since 1970. No cluster keeps up a million revisions a
- * second, so this is above every revision of the old cluster, and of an earlier attempt to restore the same backup. However often
- * a cluster is restored, the numbers last until the year 2255.
- *
- * Returns undefined if the machine's clock was never set.
- */
-export function revisionOfNow(nowMs = Date.now()): number | undefined {
-  return nowMs < EARLIEST_MS ? undefined : nowMs * 1000
-}
-
-/**
- * Turns the state of one cluster into the first state of another, durably: adds the gaps, and removes the sessions and the
- * members.
+ * Turns the state of one cluster into the first state of another, durably: adds the gaps, and removes the sessions, the
+ * members and the identity.
  */
 export async function inheritState(
   disk: Disk,
@@ -76,24 +73,40 @@ async function makeOwn(store: LevelStateStore, path: string, from: Inheritance):
   if (!Number.isSafeInteger(applied.index) || revision > MAX_FIRST_REVISION)
     throw new DamagedDataError(`The state in ${path} ends with an entry or a revision that is too large`)
   const changes: StateChange[] = []
-  for await (const page of store.scan(prefixBytes(Prefix.Session))) {
-    for (const [key] of page) changes.push([key, undefined])
-  }
+  for (const prefix of [Prefix.Session, Prefix.Event])
+    for await (const page of store.scan(prefixBytes(prefix)))
+      for (const [key] of page) changes.push([key, undefined])
   await store.write([...changes, [META_KEY, encodeMeta(own)]])
-  return { boundary: applied, revision }
+  return { boundary: applied, revision, archive: own.mirroring.archive }
 }
 
 /** The meta record of a new cluster's state, made from that of the old one. It has no sessions. */
-export function successorOf(meta: Meta, { clusterId, firstRevision = 0 }: Inheritance): Meta {
+export function successorOf(
+  meta: Meta,
+  { clusterId, firstRevision, reached = 0, archiveFolder }: Inheritance,
+): Meta {
   const { applied, revision: lastRevision, lineage, featureLevel } = meta
-  const revision = revisionAfterGap(lastRevision, firstRevision)
+  const { archive, following, sparseUpTo } = meta.mirroring
+  // Below this level, an older release must be able to restore the other members, to the same state.
+  const hasIdentities = featureLevel >= Level.Identity
+  const known = Math.max(lastRevision, reached)
+  const revision =
+    firstRevision === undefined
+      ? provisionalRevision(lastRevision, known, hasIdentities)
+      : revisionAfter(known, firstRevision)
+  const sources = following !== undefined && hasIdentities ? sourcesOf(following) : []
+  const predecessors = [...sources, { clusterId, identity: lineage.identity }]
   return {
     ...meta,
     applied: { ...applied, index: applied.index + INDEX_GAP },
     revision,
-    lineage: new Lineage([...lineage.ancestors, { clusterId, lastRevision, firstRevision: revision }]),
+    lineage: new Lineage(continued(lineage, predecessors, { lastRevision, firstRevision: revision })),
     featureLevel: Math.max(featureLevel, Level.Lineage),
-    mirroring: { ...meta.mirroring, archive: undefined, following: undefined },
+    mirroring: {
+      ...NO_MIRRORING,
+      sparseUpTo,
+      archive: archive && archiveFolder ? { ...archive, folder: archiveFolder } : undefined,
+    },
     sessionsHash: 0n,
     configuration: undefined,
   }

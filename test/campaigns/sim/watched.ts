@@ -91,6 +91,10 @@ export class WatchedMachine implements StateMachine {
     return this.#machine.rights
   }
 
+  get events() {
+    return this.#machine.events
+  }
+
   get mirroring() {
     return this.#machine.mirroring
   }

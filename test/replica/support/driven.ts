@@ -247,6 +247,8 @@ export class Driven {
         log: this.log,
         state,
         applied: new AppliedLog(state),
+        randomBytes: (count) => new Uint8Array(count),
+        lineageChanged() {},
         fastWrites: this.fastWrites,
         checkpointer: new Checkpointer({ machine }, store, this.clock, limits),
         transport: {

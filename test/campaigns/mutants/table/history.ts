@@ -73,8 +73,8 @@ export const COMPACTION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/key-space.ts',
-        find: `    let numbers = { revision, createRevision: revision, version: 1, lease }\n`,
-        replace: `    let numbers = { revision, createRevision: revision, version: cell === 0 ? 1 : 2, lease }\n`,
+        find: `    let numbers: ChangeNumbers = { revision, createRevision: revision, version: 1, lease }\n`,
+        replace: `    let numbers: ChangeNumbers = { revision, createRevision: revision, version: cell === 0 ? 1 : 2, lease }\n`,
       },
     ],
     caughtBy: HISTORY,

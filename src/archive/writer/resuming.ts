@@ -1,0 +1,69 @@
+import { DamagedDataError } from '../../errors.ts'
+import type { StateMachine } from '../../kv/types.ts'
+import { isSame } from '../../wire/kinship.ts'
+import type { Archive } from '../archive.ts'
+import type { Base, Catalog } from '../catalog.ts'
+import type { FeedPosition } from './feed.ts'
+
+/**
+ * Finds where a new leader can continue an archive that has a base. It prefers the end of the segments, so that older bases lead on
+ * without a gap, and falls back to the newest base. If it can continue neither, it returns the former.
+ *
+ * @param isComplete true if this node has everything after a position
+ */
+export async function endOf(
+  archive: Archive,
+  { bases, segments }: Catalog,
+  isComplete: (position: FeedPosition) => boolean,
+): Promise<FeedPosition> {
+  const [oldest, newest] = [bases[0]!, bases.at(-1)!]
+  const revision = segments.reduce((most, { last }) => Math.max(most, last), oldest.revision)
+  const end = { revision, sequence: 0, index: 0 }
+  if (revision === oldest.revision) end.sequence = (await positionOf(archive, oldest))?.sequence ?? 0
+  // Names do not show how far the events go. Events that are written twice do no harm, so the search may end early.
+  for (const segment of segments
+    .filter(({ last }) => last === revision)
+    .sort((a, b) => b.timeMs - a.timeMs)) {
+    try {
+      for await (const { sequence = 0 } of archive.readSegment(segment))
+        end.sequence = Math.max(end.sequence, sequence)
+    } catch (error) {
+      if (!(error instanceof DamagedDataError)) throw error
+    }
+    if (isComplete(end)) break
+  }
+  if (isComplete(end) || newest.revision < revision) return end
+  const fallback = await positionOf(archive, newest)
+  return fallback !== undefined && isComplete(fallback) ? fallback : end
+}
+
+/** The reason why a cluster must not continue an archive, whose history is not its own; undefined if it may. */
+export async function conflictOf(
+  archive: Archive,
+  { bases, segments }: Catalog,
+  machine: StateMachine,
+): Promise<string | undefined> {
+  const newest = bases.at(-1)
+  const identity = newest && (await unlessDamaged(archive.metaOf(newest)))?.lineage.identity
+  const own = machine.lineage.identity
+  if (identity !== undefined && (own === undefined || !isSame(identity, own)))
+    return 'it was written by another cluster'
+  const last = segments.reduce((most, { last }) => Math.max(most, last), newest?.revision ?? 0)
+  return last > machine.revision
+    ? `it has revision ${last}, and this cluster is at ${machine.revision}`
+    : undefined
+}
+
+async function positionOf(archive: Archive, base: Base): Promise<FeedPosition | undefined> {
+  const meta = await unlessDamaged(archive.metaOf(base))
+  return meta && { revision: base.revision, sequence: meta.mirroring.events.count, index: 0 }
+}
+
+async function unlessDamaged<T>(reading: Promise<T>): Promise<T | undefined> {
+  try {
+    return await reading
+  } catch (error) {
+    if (error instanceof DamagedDataError) return undefined
+    throw error
+  }
+}

@@ -1,0 +1,148 @@
+import { CompactedError, InvalidArgumentError, UnavailableError } from '../errors.ts'
+import { numberOf } from '../etcd/node.ts'
+import type { StateMachine } from '../kv/types.ts'
+import { isSame, kinshipOf, withAncestors } from '../wire/kinship.ts'
+import type { Following } from '../wire/mirroring.ts'
+import { NO_BYTES } from '../wire/protobuf.ts'
+import { keyAfter } from '../wire/range.ts'
+import type { ClusterIds, KeyEntry } from '../wire/types.ts'
+import type { Head, Source } from './source.ts'
+
+// A standby may hold the only copy of some changes. So it takes nothing from a source until that is proven to continue its history:
+// by its identity, or else by having the same keys at the standby's revision.
+
+/** The standby's own keys are listed this many at a time. */
+const PAGE_KEYS = 2000
+
+/** The source differs from the standby, or cannot be verified. Only an operator may decide how to go on. */
+export class DivergedError extends InvalidArgumentError {
+  constructor(why: string, advice = 'promote it, or start a new standby') {
+    super(`the source ${why}. This cluster keeps its data: ${advice}`)
+  }
+}
+
+/** The ids of a standby's source, as of the last verification. */
+export function sourceIdsOf({ sourceId, sourceIdentity, sourceAncestors = [] }: Following): ClusterIds {
+  return withAncestors({ clusterId: sourceId, identity: sourceIdentity }, sourceAncestors)
+}
+
+/** Throws InvalidArgumentError if a source is the standby itself, by either API, or could not be told from it by older clients. */
+export function assertOther({ clusterId }: Head, own: Uint8Array): void {
+  const isOwn =
+    clusterId.length === 8
+      ? Buffer.from(clusterId).readBigUInt64BE() === numberOf(own)
+      : isSame(clusterId, own)
+  if (isOwn)
+    throw new InvalidArgumentError(
+      'the source is this cluster, or has the same name and members: start the standby with another --cluster-name',
+    )
+}
+
+/**
+ * Throws DivergedError if a source is another cluster or has gone back, and UnavailableError if that is not known yet. Returns true
+ * if its identity proves that it is the same.
+ *
+ * @param revision that of the standby before the head was requested
+ */
+export function checkHead(head: Head, known: ClusterIds, revision: number): boolean {
+  const kinship = kinshipOf(head, known)
+  if (kinship === 'unconfirmed')
+    throw new UnavailableError('the source has not shown the identity that it had before')
+  if (kinship !== 'same' && kinship !== 'successor') throw new DivergedError('is another cluster than before')
+  if (head.revision < revision)
+    throw new DivergedError(`is back at revision ${head.revision}, before ${revision}`)
+  return kinship === 'same' && known.identity !== undefined
+}
+
+/**
+ * Compares the keys of a source with those of the standby, at the standby's revision. Resolves to false if that proves nothing,
+ * because the source has compacted that revision, or an interrupted copy has left a mix of revisions. Rejects with DivergedError if
+ * they differ, and with UnavailableError if the standby changes meanwhile.
+ *
+ * @param maxKeys stops after this many keys, for a quick check
+ */
+export async function hasSameKeys(
+  source: Source,
+  machine: StateMachine,
+  maxKeys = Infinity,
+): Promise<boolean> {
+  const { revision } = machine
+  const isIncomplete = machine.mirroring.following?.copyingAfter !== undefined
+  let count = 0
+  try {
+    for await (const { own, entry } of paired(source.entries(revision), machine, revision)) {
+      if (++count > maxKeys) break
+      if (isEqual(own, entry) || (isIncomplete && own === undefined)) continue
+      if (isIncomplete) return false
+      throw new DivergedError(`has other keys at revision ${revision}`)
+    }
+    return true
+  } catch (error) {
+    if (error instanceof CompactedError) return false
+    throw error
+  }
+}
+
+/** The error for a source of which `hasSameKeys` proves nothing. */
+export function unverifiable(revision: number): DivergedError {
+  return new DivergedError(
+    `cannot be compared with this standby at revision ${revision}, so it may have been restored or replaced`,
+    'if it was not, repeat `balsa follow` with --recopy; otherwise promote it, or start a new standby',
+  )
+}
+
+/** Rejects with DivergedError if a copy at a revision would fail halfway, because the source has changes that the standby missed. */
+export async function assertCopyFits(source: Source, machine: StateMachine, revision: number): Promise<void> {
+  const after = machine.mirroring.following?.copyingAfter ?? machine.revision
+  for await (const { own, entry } of paired(source.entries(revision), machine, machine.revision)) {
+    if (
+      entry !== undefined &&
+      !isEqual(own, entry) &&
+      entry.modRevision <= Math.max(after, own?.modRevision ?? 0)
+    )
+      throw new DivergedError(`has another history: it differs at revision ${entry.modRevision}`)
+  }
+}
+
+/** A key as the standby and the source have it. At least one of them does. */
+export interface Pair {
+  readonly own: KeyEntry | undefined
+  readonly entry: KeyEntry | undefined
+}
+
+/**
+ * Joins the source's entries with the standby's, in the order of keys.
+ *
+ * @param revision if given, throws UnavailableError once the standby leaves it
+ */
+export async function* paired(
+  entries: AsyncIterable<KeyEntry>,
+  machine: StateMachine,
+  revision?: number,
+): AsyncIterable<Pair> {
+  const assertUnchanged = (): void => {
+    if (revision !== undefined && (machine.isBusy || machine.revision !== revision))
+      throw new UnavailableError('the standby changed while it was compared with its source')
+  }
+  const get = (key: Uint8Array): KeyEntry | undefined => (assertUnchanged(), machine.get(key))
+  const keys = keysOf(machine)
+  let key = keys.next().value
+  for await (const entry of entries) {
+    for (; key !== undefined && Buffer.compare(key, entry.key) <= 0; key = keys.next().value)
+      if (!isSame(key, entry.key)) yield { own: get(key), entry: undefined }
+    yield { own: get(entry.key), entry }
+  }
+  for (; key !== undefined; key = keys.next().value) yield { own: get(key), entry: undefined }
+  assertUnchanged()
+}
+
+/** True if both exist, and come from the same change. */
+export function isEqual(own: KeyEntry | undefined, entry: KeyEntry | undefined): boolean {
+  if (own === undefined || entry === undefined) return false
+  return own.modRevision === entry.modRevision && own.lease === entry.lease && isSame(own.value, entry.value)
+}
+
+function* keysOf(machine: StateMachine): Generator<Uint8Array, undefined> {
+  let keys = machine.keysFrom(NO_BYTES, PAGE_KEYS)
+  for (; keys.length > 0; keys = machine.keysFrom(keyAfter(keys.at(-1)!), PAGE_KEYS)) yield* keys
+}

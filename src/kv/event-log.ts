@@ -1,0 +1,207 @@
+import { bytes, list, message, optional, uint } from '../wire/codec.ts'
+import { leaseId } from '../wire/leases.ts'
+import type { EventRange, Mirroring } from '../wire/mirroring.ts'
+import {
+  anyNumber,
+  hasEvent,
+  type RecordedLease,
+  recordedLease,
+  type StoreEvent,
+} from '../wire/revision-record.ts'
+import { rightsTable } from '../wire/rights.ts'
+import { Level } from './feature-level.ts'
+import {
+  checkSeal,
+  damaged,
+  keyNumber,
+  META_KEY,
+  numberedKey,
+  Prefix,
+  prefixBytes,
+  readRecord,
+  sealedRecord,
+} from './layout.ts'
+import type { Leases } from './leases.ts'
+import type { KvLimits } from './limits.ts'
+import type { Rights } from './rights.ts'
+import type { StateChange, StateReader } from './types.ts'
+
+/** An event as it is stored. */
+export interface LoggedEvent extends StoreEvent {
+  /** The log entry that caused it. */
+  readonly index: number
+  /** The total size of the events before it. */
+  readonly offset: number
+}
+
+const loggedEvent = message<LoggedEvent>({
+  index: [1, uint],
+  revision: [2, uint],
+  offset: [3, uint],
+  leases: [4, list(recordedLease, 'leases', anyNumber)],
+  endedLeases: [5, list(leaseId, 'leases', anyNumber)],
+  rights: [6, optional(bytes)],
+})
+
+interface EventLogParts {
+  readonly store: { readonly revision: number; readonly rights: Rights; mirroring: Mirroring }
+  readonly leases: Leases
+  readonly reader: StateReader
+  readonly limits: KvLimits
+}
+
+/**
+ * The changes of leases and users that the archive has not confirmed yet. They are replicated state, numbered without gaps, so
+ * whichever node leads can archive them, and both writer and reader can tell if one is missing. Once they are in a checkpoint,
+ * they take no memory.
+ */
+export class EventLog {
+  /** The event of the entry that was applied last, also below the feature level at which events are kept. */
+  latest: LoggedEvent | undefined
+  readonly #parts: EventLogParts
+  #rights: Rights
+  #unwritten = new Map<number, Buffer>()
+  #frozen = new Map<number, Buffer>()
+  /** The events in the last checkpoint that was frozen. */
+  #stored: EventRange
+
+  constructor(parts: EventLogParts) {
+    const { mirroring, rights } = parts.store
+    this.#parts = parts
+    this.#rights = rights
+    this.#stored = mirroring.events
+    if (mirroring.archive !== undefined) parts.leases.touched = new Set()
+  }
+
+  /** Throws DamagedDataError unless a store has exactly these events. */
+  static async verify(reader: StateReader, { trimmed, count }: EventRange): Promise<void> {
+    let last = trimmed
+    for await (const page of reader.scan(prefixBytes(Prefix.Event))) {
+      for (const [storeKey, record] of page) {
+        checkSeal(storeKey, record)
+        if (keyNumber(storeKey) !== ++last) throw damaged(storeKey, `event ${last} should be in its place`)
+      }
+    }
+    if (last !== count) throw damaged(META_KEY, `the events end at ${last}, not ${count}`)
+  }
+
+  /** The size of the events that the next checkpoint will write. */
+  get dirtyBytes(): number {
+    return this.#range.bytes - this.#stored.bytes
+  }
+
+  /** Reads an event that is not trimmed. Throws DamagedDataError. */
+  read(sequence: number): LoggedEvent {
+    const storeKey = numberedKey(Prefix.Event, sequence)
+    const record =
+      this.#unwritten.get(sequence) ?? this.#frozen.get(sequence) ?? this.#parts.reader.get(storeKey)
+    if (record === undefined) throw damaged(storeKey, 'it is missing')
+    return readRecord(storeKey, record, loggedEvent.readFrom)
+  }
+
+  /** Called at the end of every entry. */
+  entryApplied(index: number, featureLevel: number): void {
+    const { store, leases } = this.#parts
+    const isOn = store.mirroring.archive !== undefined
+    if (isOn !== (leases.touched !== undefined)) this.#toggle(isOn)
+    if (!isOn) return
+    this.latest = this.#collect(index)
+    if (this.latest !== undefined && featureLevel >= Level.Identity) this.#append(this.latest)
+  }
+
+  /** Called when the feature level `Identity` comes into force. */
+  begin(): void {
+    if (this.#parts.store.mirroring.archive !== undefined) this.#set({ hasOlder: true })
+  }
+
+  /** Drops the events up to one, because the archive has them, and all from before the feature level. */
+  confirm(sequence: number): void {
+    this.#trim(Math.min(sequence, this.#range.count))
+    this.#set({ hasOlder: false })
+  }
+
+  /** The changes for the next checkpoint. May be iterated once. */
+  freeze(): Iterable<StateChange> {
+    const before = this.#stored
+    this.#stored = this.#range
+    this.#frozen = this.#unwritten
+    this.#unwritten = new Map()
+    return changesOf(before, this.#stored, this.#frozen)
+  }
+
+  /** The frozen checkpoint is written. */
+  thaw(): void {
+    this.#frozen.clear()
+  }
+
+  get #range(): EventRange {
+    return this.#parts.store.mirroring.events
+  }
+
+  #toggle(isOn: boolean): void {
+    const { store, leases } = this.#parts
+    leases.touched = isOn ? new Set() : undefined
+    this.#rights = store.rights
+    this.latest = undefined
+    this.confirm(Infinity)
+  }
+
+  /** The net effect of the last entry on leases and users; undefined if it had none. */
+  #collect(index: number): LoggedEvent | undefined {
+    const { store, leases } = this.#parts
+    const touched = leases.touched!
+    if (touched.size === 0 && store.rights === this.#rights) return undefined
+    const granted: RecordedLease[] = []
+    const endedLeases: bigint[] = []
+    for (const id of touched) {
+      const lease = leases.find(id)
+      if (lease === undefined) endedLeases.push(id)
+      else if (!lease.isOwn) granted.push({ id, ttlMs: lease.ttlMs, isOwn: false })
+    }
+    const rights = store.rights === this.#rights ? undefined : rightsTable.encode(store.rights.table)
+    touched.clear()
+    this.#rights = store.rights
+    const event = {
+      index,
+      revision: store.revision,
+      offset: this.#range.bytes,
+      leases: granted,
+      endedLeases,
+      rights,
+    }
+    return hasEvent(event) ? event : undefined
+  }
+
+  #append(event: LoggedEvent): void {
+    const { maxUnarchivedEvents, maxUnarchivedBytes } = this.#parts.limits
+    const count = this.#range.count + 1
+    const record = sealedRecord(numberedKey(Prefix.Event, count), loggedEvent.encode(event))
+    const bytes = event.offset + record.length
+    this.#unwritten.set(count, record)
+    this.#set({ count, bytes })
+    this.#trim(count - maxUnarchivedEvents)
+    while (bytes - this.#range.trimmedBytes > maxUnarchivedBytes) this.#trim(this.#range.trimmed + 1)
+  }
+
+  #trim(upTo: number): void {
+    const { count, bytes, trimmed } = this.#range
+    if (upTo > trimmed)
+      this.#set({ trimmed: upTo, trimmedBytes: upTo === count ? bytes : this.read(upTo + 1).offset })
+  }
+
+  #set(change: Partial<EventRange>): void {
+    const { store } = this.#parts
+    store.mirroring = { ...store.mirroring, events: { ...this.#range, ...change } }
+  }
+}
+
+function* changesOf(
+  before: EventRange,
+  after: EventRange,
+  added: ReadonlyMap<number, Buffer>,
+): Iterable<StateChange> {
+  for (let sequence = before.trimmed + 1; sequence <= Math.min(before.count, after.trimmed); sequence++)
+    yield [numberedKey(Prefix.Event, sequence), undefined]
+  for (const [sequence, record] of added)
+    if (sequence > after.trimmed) yield [numberedKey(Prefix.Event, sequence), record]
+}

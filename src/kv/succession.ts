@@ -1,0 +1,98 @@
+import type { Following } from '../wire/mirroring.ts'
+import type { ClusterRef } from '../wire/types.ts'
+import { type Ancestor, Lineage } from './history/lineage.ts'
+
+// The rules by which one cluster continues another. Restores, promotions and forced recoveries all follow them, because in each
+// case the old cluster may have gone on, and its clients may hold revisions, leases and sessions that nobody inherited.
+
+/** The distance from the known revisions to a successor's first one, if no clock helps. */
+const REVISION_GAP = 2 ** 40
+
+/** The highest revision at which a cluster can begin. It leaves room for its own, and for another restore. */
+export const MAX_FIRST_REVISION = Number.MAX_SAFE_INTEGER - REVISION_GAP
+
+/** A provisional gap is a multiple of this, and is recognized by that: older releases could not keep a flag. */
+const PROVISIONAL_STEP = 2 ** 20
+
+/** A clock that shows an earlier time than this, in milliseconds since 1970, was never set. Some machines start at 1970. */
+const EARLIEST_MS = Date.UTC(2026, 0)
+
+/**
+ * The revision for a cluster that begins now: the microseconds since 1970, or 0 if the clock was never set. No cluster keeps up a
+ * million revisions per second, so this is above every revision of the old cluster, and of an earlier attempt to restore the same
+ * backup. However often a cluster is restored, the numbers last until the year 2255.
+ */
+export function revisionOfNow(nowMs: number): number {
+  return nowMs < EARLIEST_MS ? 0 : Math.floor(nowMs) * 1000
+}
+
+/** The first revision of a successor: `wanted`, if that is above all that the lineage is known to have reached. */
+export function revisionAfter(reached: number, wanted: number): number {
+  return wanted > reached && wanted <= MAX_FIRST_REVISION ? wanted : reached + REVISION_GAP
+}
+
+/**
+ * The first revision for members that are restored separately, and so cannot use their clocks. Their first leader raises it: see
+ * `identified`.
+ *
+ * @param isRaisedFirst false if the cluster may take writes before that, because its feature level has to rise first
+ */
+export function provisionalRevision(lastRevision: number, reached: number, isRaisedFirst: boolean): number {
+  const gap = (Math.ceil((reached - lastRevision) / PROVISIONAL_STEP) + 1) * PROVISIONAL_STEP
+  return lastRevision + (isRaisedFirst ? gap : Math.max(gap, REVISION_GAP))
+}
+
+/** The clusters whose state a standby has, the oldest first. */
+export function sourcesOf({ sourceId, sourceIdentity, sourceAncestors = [] }: Following): ClusterRef[] {
+  return [...sourceAncestors.toReversed(), { clusterId: sourceId, identity: sourceIdentity }]
+}
+
+/** Adds the clusters whose state is inherited, the oldest first, and the gap after the last of them. */
+export function continued(
+  { ancestors }: Lineage,
+  predecessors: readonly ClusterRef[],
+  gap: Pick<Ancestor, 'firstRevision' | 'lastRevision'>,
+): Ancestor[] {
+  const added = predecessors.map((predecessor, i) => ({
+    ...predecessor,
+    ...(i === predecessors.length - 1 ? gap : { lastRevision: 0, firstRevision: 0 }),
+  }))
+  return [...ancestors, ...added]
+}
+
+/**
+ * Gives a lineage its identity. If the store is still at a provisional first revision, also moves it on to the leader's clock, by a
+ * second gap, so that a watch that has begun meanwhile continues.
+ *
+ * @param clockRevision undefined if the revision must stay
+ */
+export function identified(
+  lineage: Lineage,
+  revision: number,
+  identity: Uint8Array,
+  clockRevision: number | undefined,
+): { readonly lineage: Lineage; readonly revision: number } {
+  const unmoved = { lineage: new Lineage(lineage.ancestors, identity), revision }
+  const parent = lineage.ancestors.at(-1)
+  if (clockRevision === undefined || parent?.firstRevision !== revision) return unmoved
+  const gap = revision - parent.lastRevision
+  if (gap % PROVISIONAL_STEP !== 0 || (gap === REVISION_GAP && clockRevision <= revision)) return unmoved
+  const firstRevision = revisionAfter(revision, clockRevision)
+  if (firstRevision > MAX_FIRST_REVISION) return unmoved
+  const ancestors = continued(lineage, [parent], { lastRevision: revision, firstRevision })
+  return { lineage: new Lineage(ancestors, identity), revision: firstRevision }
+}
+
+/**
+ * The number that a successor or a standby adds to a log index to make a session's id. It is random, so an id from another
+ * cluster of the lineage finds no session here. Clusters without relatives keep small ids, which are faster.
+ */
+export function sessionOffset({ identity, ancestors }: Lineage, following: Following | undefined): number {
+  if (identity === undefined || (ancestors.length === 0 && following === undefined)) return 0
+  return 2 ** 51 + 8 * Buffer.from(identity).readUIntBE(8, 6)
+}
+
+/** The number that makes a cluster's lease ids differ from those of all others; undefined without an identity. */
+export function leaseSalt({ identity }: Lineage): bigint | undefined {
+  return identity && Buffer.from(identity).readBigUInt64BE()
+}

@@ -1,0 +1,66 @@
+import type { ClusterIds, ClusterRef } from './types.ts'
+
+/**
+ * The relation of a cluster to a known one. `unconfirmed`: it has the same id, but has not shown the identity. `unrelated` also
+ * covers two clusters that each claim to continue the other, if nothing tells which claim is true.
+ */
+export type Kinship = 'same' | 'unconfirmed' | 'successor' | 'ancestor' | 'unrelated'
+
+/** Determines what `other` is to `known`. */
+export function kinshipOf(other: ClusterIds, known: ClusterIds): Kinship {
+  if (isSame(other.clusterId, known.clusterId)) {
+    // After a failback under the old name, the new cluster has its own id among its ancestors.
+    if (known.identity === undefined)
+      return descent(other, known) > descent(known, known) ? 'successor' : 'same'
+    if (other.identity === undefined) return 'unconfirmed'
+    if (isSame(other.identity, known.identity)) return 'same'
+  }
+  const evidence = descent(other, known) - descent(known, other)
+  return evidence > 0 ? 'successor' : evidence < 0 ? 'ancestor' : 'unrelated'
+}
+
+/** False if two nodes are known to belong to different clusters. */
+export function mayBeSame(one: ClusterRef, other: ClusterRef): boolean {
+  if (!isSame(one.clusterId, other.clusterId)) return false
+  return !one.identity?.length || !other.identity?.length || isSame(one.identity, other.identity)
+}
+
+/** The evidence that one cluster continues another: 2 by identity, 1 by id where an identity is unknown, 0 for none. */
+function descent(cluster: ClusterIds, { clusterId, identity }: ClusterRef): number {
+  let evidence = 0
+  for (const ancestor of ancestorsOf(cluster)) {
+    if (!isSame(ancestor.clusterId, clusterId)) continue
+    if (identity === undefined || ancestor.identity === undefined) evidence = 1
+    else if (isSame(ancestor.identity, identity)) return 2
+  }
+  return evidence
+}
+
+/** The ancestors of a cluster, the newest first. */
+export function ancestorsOf({ ancestors, ancestorIdentities }: ClusterIds): ClusterRef[] {
+  return ancestors.map((clusterId, i) => {
+    const identity = ancestorIdentities?.[i]
+    return { clusterId, identity: identity?.length ? identity : undefined }
+  })
+}
+
+/** The inverse of `ancestorsOf`. */
+export function withAncestors(
+  { clusterId, identity }: ClusterRef,
+  ancestors: readonly ClusterRef[],
+): ClusterIds {
+  const hasIdentities = ancestors.some((ancestor) => ancestor.identity !== undefined)
+  return {
+    clusterId,
+    identity,
+    ancestors: ancestors.map((ancestor) => ancestor.clusterId),
+    ancestorIdentities: hasIdentities
+      ? ancestors.map((ancestor) => ancestor.identity ?? new Uint8Array(0))
+      : [],
+  }
+}
+
+/** True if two ids or identities are equal. */
+export function isSame(one: Uint8Array, other: Uint8Array): boolean {
+  return Buffer.compare(one, other) === 0
+}
