@@ -1,13 +1,7 @@
 import { bytes, list, message, optional, uint } from '../wire/codec.ts'
 import { leaseId } from '../wire/leases.ts'
 import type { EventRange, Mirroring } from '../wire/mirroring.ts'
-import {
-  anyNumber,
-  hasEvent,
-  type RecordedLease,
-  recordedLease,
-  type StoreEvent,
-} from '../wire/revision-record.ts'
+import { anyNumber, hasEvent, type RecordedLease, recordedLease } from '../wire/revision-record.ts'
 import { rightsTable } from '../wire/rights.ts'
 import { Level } from './feature-level.ts'
 import {
@@ -24,15 +18,7 @@ import {
 import type { Leases } from './leases.ts'
 import type { KvLimits } from './limits.ts'
 import type { Rights } from './rights.ts'
-import type { StateChange, StateReader } from './types.ts'
-
-/** An event as it is stored. */
-export interface LoggedEvent extends StoreEvent {
-  /** The log entry that caused it. */
-  readonly index: number
-  /** The total size of the events before it. */
-  readonly offset: number
-}
+import type { LoggedEvent, LoggedEvents, StateChange, StateReader } from './types.ts'
 
 const loggedEvent = message<LoggedEvent>({
   index: [1, uint],
@@ -55,8 +41,7 @@ interface EventLogParts {
  * whichever node leads can archive them, and both writer and reader can tell if one is missing. Once they are in a checkpoint,
  * they take no memory.
  */
-export class EventLog {
-  /** The event of the entry that was applied last, also below the feature level at which events are kept. */
+export class EventLog implements LoggedEvents {
   latest: LoggedEvent | undefined
   readonly #parts: EventLogParts
   #rights: Rights
@@ -90,7 +75,6 @@ export class EventLog {
     return this.#range.bytes - this.#stored.bytes
   }
 
-  /** Reads an event that is not trimmed. Throws DamagedDataError. */
   read(sequence: number): LoggedEvent {
     const storeKey = numberedKey(Prefix.Event, sequence)
     const record =
