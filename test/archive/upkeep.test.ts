@@ -7,7 +7,10 @@ import { spansOf } from '../../src/archive/catalog.ts'
 import { MissingObjectError, type ObjectStore } from '../../src/archive/stores/object-store.ts'
 import { isBaseDue, mergeSegments, prune } from '../../src/archive/upkeep.ts'
 import { DamagedDataError } from '../../src/errors.ts'
+import { Level } from '../../src/kv/feature-level.ts'
+import { EMPTY, encodeMeta } from '../../src/kv/layout.ts'
 import { BackupEncoder, type BackupFileHead } from '../../src/storage/backup/format.ts'
+import { NO_MIRRORING } from '../../src/wire/mirroring.ts'
 import { EMPTY_RECORD, type RevisionRecord } from '../../src/wire/revision-record.ts'
 
 const HOUR_MS = 3_600_000
@@ -61,10 +64,14 @@ function write(archive: Archive, first: number, last: number, records = history(
   return archive.writeSegment({ first, last, timeMs: timeOf(last) }, records)
 }
 
-function writeBase(archive: Archive, revision: number): Promise<void> {
+function writeBase(archive: Archive, revision: number, eventCount = 0): Promise<void> {
+  const mirroring = { ...NO_MIRRORING, events: { ...NO_MIRRORING.events, count: eventCount } }
+  const meta = Buffer.from(encodeMeta({ ...EMPTY, featureLevel: Level.Identity, mirroring })).toString(
+    'base64',
+  )
   const encoder = new BackupEncoder()
   const backup = [
-    encoder.begin({ revision } as BackupFileHead),
+    encoder.begin({ revision, meta } as BackupFileHead),
     encoder.end({ chunks: 0, rows: 0, keys: 0, sessions: 0 }),
   ]
   return archive.writeBase({ revision, timeMs: timeOf(revision) }, backup)
@@ -156,6 +163,24 @@ describe('the objects of an archive', () => {
     objects.set(name, intact)
     await prune(archive, HOUR_MS, 1)
     assert.deepEqual([...objects.keys()], ['notes.txt', name, segments[1]!.name])
+  })
+
+  it('keep the events that came after the snapshot of a base, whatever their times, and each only once', async () => {
+    const archive = archiveIn()
+    const event = (sequence: number): RevisionRecord => ({
+      ...EMPTY_RECORD,
+      revision: 5,
+      endedLeases: [7n],
+      sequence,
+    })
+    const writeEarly = (...sequences: number[]) =>
+      archive.writeSegment({ first: 6, last: 5, timeMs: sequences[0]! }, sequences.map(event))
+    await writeBase(archive, 5, 1)
+    await writeEarly(1)
+    await writeEarly(3, 4)
+    await writeEarly(2, 3)
+    await prune(archive, HOUR_MS, 1)
+    await assertReads(archive, 5, 5, [2, 3, 4].map(event))
   })
 
   it('get a new base after a day with changes, or once the changes outweigh the last', () => {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { decodeFeatureLevel } from '../../src/kv/feature-level.ts'
+import { decodeFeatureLevel, Level } from '../../src/kv/feature-level.ts'
 import type { StateMachine } from '../../src/kv/types.ts'
 import { EntryKind, type Role } from '../../src/raft/types.ts'
 import {
@@ -30,6 +30,27 @@ function leader(stampMs: number, revision?: number, levels = { common: 0 }) {
   }
   return { due, stamp, applied, state, pass: (ms: number) => clock.pass(ms) }
 }
+
+describe('the identity of a cluster', () => {
+  it('is proposed once per term, as soon as a node leads and all members know the level', () => {
+    const levels = { common: Level.EtcdRules as number }
+    const own = ownEntries(
+      new ManualClock(),
+      { due: () => undefined },
+      levels,
+      (count) => new Uint8Array(count),
+    )
+    const state = { applied: { index: 0, term: 0 }, featureLevel: 0, mirroring: {}, lineage: {} }
+    const kindsIn = (term: number) =>
+      own({ role: 'leader', term, leader: 'n1' }, state as unknown as StateMachine).map(({ kind }) => kind)
+    const both = [EntryKind.FeatureLevel, EntryKind.Mirroring]
+    assert.deepEqual(kindsIn(1), [])
+    levels.common = Level.Identity
+    assert.deepEqual([1, 1, 2].map(kindsIn), [both, [], both])
+    state.lineage = { identity: new Uint8Array(16) }
+    assert.deepEqual(kindsIn(3), [])
+  })
+})
 
 describe('the time stamps of a leader', () => {
   it('go on from the last one in the log, often where there is work, seldom where there is none', () => {

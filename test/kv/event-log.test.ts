@@ -1,0 +1,110 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { DamagedDataError } from '../../src/errors.ts'
+import { Level } from '../../src/kv/feature-level.ts'
+import type { KvLimits } from '../../src/kv/limits.ts'
+import { leaseOf } from '../../src/kv/rows/change.ts'
+import type { StateMachine } from '../../src/kv/types.ts'
+import { EntryKind } from '../../src/raft/types.ts'
+import { type MirroringChange, mirroringChange } from '../../src/wire/mirroring.ts'
+import { bytes, Replica, restore, succeeded } from './support.ts'
+
+const ARCHIVE = { type: 'setArchive', archive: { location: '/a', folder: 'b', lagMs: 1, keepMs: 2 } } as const
+
+const mirror = (replica: Replica, change: MirroringChange) =>
+  succeeded(replica.apply(EntryKind.Mirroring, mirroringChange.encode(change)))
+const grant = (replica: Replica, lease: bigint) =>
+  succeeded(replica.run({ type: 'grantLease', lease, ttlMs: 5000 }))
+
+async function archiving(limits: Partial<KvLimits> = {}, level?: number): Promise<Replica> {
+  const replica = await Replica.create(limits)
+  replica.raise(level)
+  mirror(replica, ARCHIVE)
+  return replica
+}
+
+function eventsOf({ events, mirroring }: StateMachine): string[] {
+  const { trimmed, count } = mirroring.events
+  return Array.from({ length: count - trimmed }, (_, i) => {
+    const { revision, leases, endedLeases } = events.read(trimmed + 1 + i)
+    return `${trimmed + 1 + i} at ${revision}: ${[...leases.map(({ id }) => `+${id}`), ...endedLeases.map((id) => `-${id}`)].join()}`
+  })
+}
+
+describe('the events that wait for the archive', () => {
+  it('are stored until they are confirmed', async () => {
+    const replica = await archiving()
+    grant(replica, 7n)
+    succeeded(replica.run({ type: 'put', key: bytes('k'), value: bytes('v'), lease: 7n }))
+    replica.checkpoint()
+    succeeded(replica.run({ type: 'revokeLease', lease: 7n }))
+    assert.deepEqual(eventsOf(replica.machine), ['1 at 1: +7', '2 at 3: -7'])
+    mirror(replica, { type: 'archived', sequence: 1 })
+    replica.checkpoint()
+    const restarted = await restore(replica.store)
+    assert.deepEqual(eventsOf(restarted), ['2 at 3: -7'])
+    assert.equal(restarted.stateHash(), replica.machine.stateHash())
+    assert.equal(replica.store.under('e').length, 1)
+  })
+
+  it('leave out the leases that go with their key, whose time to live is in the history', async () => {
+    const replica = await archiving()
+    const { lease: id } = succeeded(
+      replica.run({ type: 'put', key: bytes('k'), value: bytes('v'), ttlMs: 3_600_000 }),
+    )
+    replica.delete('k')
+    replica.checkpoint()
+    const restarted = await restore(replica.store)
+    assert.deepEqual(eventsOf(restarted), [])
+    const leases: unknown[] = []
+    restarted.changesFrom(2)!.advance(Infinity, (change) => leases.push(leaseOf(change)))
+    assert.deepEqual(leases, [{ id, ttlMs: 3_600_000, isOwn: true }, undefined])
+  })
+
+  for (const limits of [{ maxUnarchivedEvents: 2 }, { maxUnarchivedBytes: 45 }]) {
+    it(`lose the oldest beyond ${Object.keys(limits).join()}`, async () => {
+      const replica = await archiving(limits)
+      for (const lease of [1n, 2n, 3n, 4n]) {
+        grant(replica, lease)
+        if (lease % 2n === 1n) replica.checkpoint()
+      }
+      replica.checkpoint()
+      assert.deepEqual(eventsOf(await restore(replica.store)), ['3 at 1: +3', '4 at 1: +4'])
+    })
+  }
+
+  it('are dropped when the archive stops, and are not kept while it is off', async () => {
+    const replica = await archiving()
+    grant(replica, 1n)
+    replica.checkpoint()
+    mirror(replica, { type: 'setArchive', archive: undefined })
+    grant(replica, 2n)
+    replica.checkpoint()
+    assert.deepEqual(replica.store.under('e'), [])
+    mirror(replica, ARCHIVE)
+    grant(replica, 3n)
+    assert.deepEqual(eventsOf(replica.machine), ['2 at 1: +3'])
+  })
+
+  it('begin with their feature level, because older nodes would not store them', async () => {
+    const replica = await archiving({}, Level.EtcdRules)
+    grant(replica, 1n)
+    assert.equal(replica.machine.events.latest?.leases[0]?.id, 1n)
+    replica.raise()
+    grant(replica, 2n)
+    assert.deepEqual(eventsOf(replica.machine), ['1 at 1: +2'])
+    assert.equal(replica.machine.mirroring.events.hasOlder, true)
+    mirror(replica, { type: 'archived', sequence: 0 })
+    assert.equal(replica.machine.mirroring.events.hasOlder, false)
+  })
+
+  it('make a store count as damaged if one is missing', async () => {
+    for (const lost of [0, 1]) {
+      const replica = await archiving()
+      for (const lease of [1n, 2n]) grant(replica, lease)
+      replica.checkpoint()
+      replica.store.write([[replica.store.under('e')[lost]![0], undefined]])
+      await assert.rejects(restore(replica.store), DamagedDataError)
+    }
+  })
+})

@@ -1,0 +1,124 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { Level } from '../../src/kv/feature-level.ts'
+import { Lineage } from '../../src/kv/history/lineage.ts'
+import { EMPTY, type Meta } from '../../src/kv/layout.ts'
+import { identified, revisionOfNow } from '../../src/kv/succession.ts'
+import { EntryKind } from '../../src/raft/types.ts'
+import { type Inheritance, successorOf } from '../../src/storage/state/inherited-state.ts'
+import { type MirroringChange, mirroringChange, NO_MIRRORING } from '../../src/wire/mirroring.ts'
+import { isOfToken } from '../../src/wire/token.ts'
+import { bytes, Replica, succeeded } from './support.ts'
+
+const NOW = revisionOfNow(Date.UTC(2027, 0))
+const identityOf = (name: string): Buffer => Buffer.alloc(16, name)
+const mirror = (replica: Replica, change: MirroringChange) =>
+  succeeded(replica.apply(EntryKind.Mirroring, mirroringChange.encode(change)))
+const identify = (replica: Replica, name: string) =>
+  mirror(replica, { type: 'identify', identity: identityOf(name), clockRevision: NOW })
+
+/** The first revision of a restored cluster, once its first leader has given it an identity. */
+function beginning(meta: Partial<Meta>, from: Partial<Inheritance>, clockRevision: number): number {
+  const { lineage, revision } = successorOf(
+    { ...EMPTY, featureLevel: Level.Identity, ...meta },
+    { clusterId: bytes('old'), ...from },
+  )
+  return identified(lineage, revision, identityOf('new'), clockRevision).revision
+}
+
+describe('a cluster that continues another', () => {
+  it('begins at the clock of its first leader if its members were restored separately', () => {
+    for (const featureLevel of [Level.EtcdRules, Level.Identity])
+      for (const clock of [NOW, NOW + 1000])
+        assert.equal(beginning({ revision: 50, featureLevel }, {}, clock), clock)
+  })
+
+  it('begins far above all that is known if the clocks are behind, or were never set', () => {
+    for (const featureLevel of [Level.EtcdRules, Level.Identity])
+      for (const clock of [0, NOW - 1000])
+        for (const firstRevision of [undefined, clock])
+          for (const known of [{ revision: NOW }, { revision: 50 }])
+            assert.ok(
+              beginning({ ...known, featureLevel }, { firstRevision, reached: NOW }, clock) >= NOW + 2 ** 40,
+            )
+  })
+
+  it('keeps a first revision that an operator chose', () => {
+    assert.equal(beginning({ revision: 50 }, { firstRevision: 1000 }, NOW), 1000)
+  })
+
+  it('is restored as by the previous release below the feature level of identities', () => {
+    const meta = { ...EMPTY, revision: 50, featureLevel: Level.EtcdRules }
+    assert.equal(successorOf(meta, { clusterId: bytes('old'), reached: 90 }).revision, 50 + 2 ** 40)
+  })
+
+  it("names a standby's source and its ancestors, and has no identity of its own yet", () => {
+    const sourceAncestors = [{ clusterId: bytes('first'), identity: identityOf('1') }]
+    const following = {
+      source: 'a:1',
+      sourceId: bytes('second'),
+      sourceIdentity: identityOf('2'),
+      sourceAncestors,
+      prefix: bytes(''),
+      copyingAfter: undefined,
+    }
+    const meta = {
+      ...EMPTY,
+      revision: 50,
+      featureLevel: Level.Identity,
+      lineage: new Lineage([], identityOf('3')),
+      mirroring: { ...NO_MIRRORING, following },
+    }
+    const lineage = Lineage.decode(
+      successorOf(meta, { clusterId: bytes('third'), firstRevision: 100 }).lineage.encoded,
+    )
+    assert.deepEqual(
+      lineage.namedAncestors.map(({ identity }) => Buffer.from(identity!)),
+      ['3', '2', '1'].map(identityOf),
+    )
+    assert.equal(lineage.identity, undefined)
+    assert.deepEqual(
+      [50, 51, 100].map((revision) => lineage.beyondGap(revision)),
+      [50, 100, 100],
+    )
+    assert.equal(lineage.revisionOf(lineage.ordinal(101) - 1), 50)
+  })
+
+  it('names no more than 64 ancestors, the newest ones', () => {
+    const ancestors = Array.from({ length: 100 }, (_, i) => ({
+      clusterId: Uint8Array.of(i),
+      lastRevision: i,
+      firstRevision: i + 1,
+    }))
+    assert.deepEqual(new Lineage(ancestors).namedAncestors, ancestors.slice(36).reverse())
+  })
+})
+
+describe('the identity of a cluster', () => {
+  it('is the first one in its log', async () => {
+    const replica = await Replica.create()
+    for (const name of 'ab') identify(replica, name)
+    assert.deepEqual(Buffer.from(replica.machine.lineage.identity!), identityOf('a'))
+    assert.equal(replica.machine.revision, 1)
+  })
+
+  it('keeps apart the lease and session ids of a standby and its source, also over a restart', async () => {
+    const [source, standby] = [await Replica.create(), await Replica.create()]
+    identify(source, 'source')
+    identify(standby, 'standby')
+    mirror(standby, { type: 'follow', source: 'a:1', sourceId: bytes('id'), prefix: bytes('') })
+    const ids = new Set<bigint>([BigInt(standby.open())])
+    mirror(standby, { type: 'promote', firstRevision: NOW, force: true })
+    standby.checkpoint()
+    const restarted = await Replica.restored(standby)
+    assert.equal(restarted.machine.leases.salt, standby.machine.leases.salt)
+    for (const replica of [source, standby]) {
+      for (let i = 0; i < 100; i++) {
+        const lease = succeeded(replica.run({ type: 'grantLease', lease: 0n, ttlMs: 1000 })).lease!
+        assert.ok(lease > 2n ** 40n && lease < 2n ** 62n && !isOfToken(lease))
+        ids.add(lease).add(BigInt(replica.open()))
+      }
+    }
+    assert.equal(ids.size, 401)
+  })
+})
