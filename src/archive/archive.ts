@@ -33,6 +33,8 @@ export class Archive {
   readonly store: ObjectStore
   /** Empty if the store is the cluster's folder itself. */
   readonly folder: string
+  /** The segments without changes that this object has written or seen, and not deleted. Their loss leaves no gap in the names. */
+  readonly #expected = new Set<string>()
   readonly #compression: Compression
   readonly #randomBytes: (count: number) => Uint8Array
 
@@ -50,6 +52,24 @@ export class Archive {
 
   async catalog(): Promise<Catalog> {
     return catalogOf(await this.store.list(this.folder))
+  }
+
+  /** Like `catalog`, and tells if a segment of leases and users has disappeared since the last call. */
+  async audit(): Promise<{ readonly catalog: Catalog; readonly hasLostEvents: boolean }> {
+    const missing = new Set(this.#expected)
+    const catalog = await this.catalog()
+    for (const { name, first, last } of catalog.segments) {
+      missing.delete(name)
+      if (first > last) this.#expected.add(name)
+    }
+    for (const name of missing) this.#expected.delete(name)
+    return { catalog, hasLostEvents: missing.size > 0 }
+  }
+
+  /** Deletes an object that another one has replaced. */
+  async delete(name: string): Promise<void> {
+    this.#expected.delete(name)
+    await this.store.delete(name)
   }
 
   /** Stores the bytes of a backup file as a base. */
@@ -78,10 +98,9 @@ export class Archive {
 
   /** Stores all records of a span, in order. Readers hold a compressed segment in memory: keep it to some MiB. */
   async writeSegment(span: Span & Pick<Segment, 'timeMs'>, records: Records): Promise<void> {
-    await this.store.put(
-      posix.join(this.folder, segmentName(span, span.timeMs, this.#randomBytes(6))),
-      encodeSegment(span, records, this.#compression),
-    )
+    const name = posix.join(this.folder, segmentName(span, span.timeMs, this.#randomBytes(6)))
+    await this.store.put(name, encodeSegment(span, records, this.#compression))
+    if (span.first > span.last) this.#expected.add(name)
   }
 
   /** Reads one segment. Throws DamagedDataError, or MissingObjectError if it was merged meanwhile. */

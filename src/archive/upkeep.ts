@@ -41,7 +41,7 @@ export async function mergeSegments(archive: Archive, nowMs: number): Promise<vo
     const timeMs = run.reduce((most, segment) => Math.max(most, segment.timeMs), 0)
     try {
       await archive.writeSegment({ first: run[0]!.first, last, timeMs }, recordsOf(archive, run))
-      for (const { name } of run) await archive.store.delete(name)
+      for (const { name } of run) await archive.delete(name)
     } catch (error) {
       // Damage must not keep later segments from being merged. A missing segment was merged by another writer.
       if (error instanceof DamagedDataError) failures.push(error)
@@ -96,7 +96,7 @@ export async function prune(archive: Archive, nowMs: number, keepMs: number): Pr
     if (error instanceof MissingObjectError) return
     throw error
   }
-  for (const { name } of needless) await archive.store.delete(name)
+  for (const { name } of needless) await archive.delete(name)
 }
 
 /**

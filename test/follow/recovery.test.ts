@@ -241,6 +241,19 @@ describe('an archive', { concurrency: true }, () => {
     )
   })
 
+  it('gets a new base if a change of users disappears', async () => {
+    const { site, written } = await archiving()
+    await using east = site
+    await east.run('role', 'add', 'lost')
+    const folder = await written()
+    const named = (kind: string) => readdirSync(folder).filter((name) => name.startsWith(kind))
+    for (const name of named('changes')) rmSync(join(folder, name))
+    await until('a new base', () => named('base').length > 1)
+    await east.client.put('k', '')
+    await written()
+    assert.match(await east.run('restore', folder, '--dir', temporaryFolder()), /^0/)
+  })
+
   it('moves to a new folder if its cluster has gone back', async () => {
     const { site, written } = await archiving()
     await using east = site

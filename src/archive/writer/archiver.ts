@@ -309,8 +309,9 @@ export class Archiver {
 
   async #look(archive: Archive): Promise<Catalog> {
     const written = this.neededRevision
-    const catalog = await archive.catalog()
+    const { catalog, hasLostEvents } = await archive.audit()
     this.#stopped.signal.throwIfAborted()
+    if (hasLostEvents) this.#losses++
     this.#review(catalog, Math.max(written, this.#skippedTo))
     return catalog
   }
