@@ -34,6 +34,9 @@ export async function replayChanges(
   const isNew = eventFilter(machine)
   // Otherwise the replay would log its events again.
   apply(machine, { type: 'setArchive', archive: undefined })
+  // The base of a standby that had stopped would refuse all records.
+  const { following } = machine.mirroring
+  if (following?.stopped !== undefined) apply(machine, { ...following, type: 'follow' })
   for await (const batch of batches) {
     const records: RevisionRecord[] = []
     for (const record of batch) {
