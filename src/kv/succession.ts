@@ -83,13 +83,16 @@ export function identified(
   return { lineage: new Lineage(ancestors, identity), revision: firstRevision }
 }
 
+/** The ids of sessions that have an offset are at least this. */
+export const MIN_SESSION_OFFSET = 2 ** 51
+
 /**
  * The number that a successor or a standby adds to a log index to make a session's id. It is random, so an id from another
  * cluster of the lineage finds no session here. Clusters without relatives keep small ids, which are faster.
  */
 export function sessionOffset({ identity, ancestors }: Lineage, following: Following | undefined): number {
   if (identity === undefined || (ancestors.length === 0 && following === undefined)) return 0
-  return 2 ** 51 + 8 * Buffer.from(identity).readUIntBE(8, 6)
+  return MIN_SESSION_OFFSET + 8 * Buffer.from(identity).readUIntBE(8, 6)
 }
 
 /** The number that makes a cluster's lease ids differ from those of all others; undefined without an identity. */
