@@ -2,9 +2,9 @@ import { writeFileSync } from 'node:fs'
 import { Command, InvalidArgumentError } from 'commander'
 import { defaultJobs, runAll } from './jobs.ts'
 import { sequenceDiagram } from './mermaid.ts'
-import { ALL_FAULTS, DEFAULT_PLAN, planOf, type PlanOptions } from './plan.ts'
+import type { PlanOptions } from './plan.ts'
 import { lastLine, progressLine, summary } from './report.ts'
-import { run } from './run.ts'
+import { defaultsOf, scenarioOf } from './scenario.ts'
 import { shrink } from './shrink.ts'
 import { Totals } from './totals.ts'
 import type { TraceLine } from './trace.ts'
@@ -15,8 +15,9 @@ interface Flags {
   readonly from: number
   readonly minutes?: number
   readonly jobs: number
-  readonly nodes: number[]
-  readonly faults: string[]
+  readonly recovery?: boolean
+  readonly nodes?: number[]
+  readonly faults?: string[]
   readonly seconds?: number
   readonly rate?: number
   readonly leaseHolders?: number
@@ -56,13 +57,7 @@ function sizes(text: string): number[] {
 }
 
 function faultNames(text: string): string[] {
-  if (text === 'none') return []
-  const names = text.split(',')
-  const unknown = names.find((name) => !ALL_FAULTS.includes(name))
-  if (unknown !== undefined) {
-    throw new InvalidArgumentError(`There is no fault ${unknown}. There are: ${ALL_FAULTS.join(', ')}.`)
-  }
-  return names
+  return text === 'none' ? [] : text.split(',')
 }
 
 function window(text: string): [number, number] {
@@ -76,11 +71,16 @@ const program = new Command('npm run sim --')
   .description(
     'Runs whole clusters on simulated machines, with everything going wrong, and checks every step.',
   )
+  .option('--recovery', 'simulate archives, standbys, failovers and restores across several clusters')
   .option('--seeds <count>', 'how many runs', whole, 100)
   .option('--from <seed>', 'the first seed', whole, 1)
   .option('--minutes <minutes>', 'as many runs as fit in this time instead', positive)
-  .option('--nodes <sizes>', 'sizes of clusters to choose from', sizes, [...DEFAULT_PLAN.nodes])
-  .option('--faults <names>', 'faults to choose from, or `none`', faultNames, [...ALL_FAULTS])
+  .option(
+    '--nodes <sizes>',
+    'sizes of clusters to choose from (default: 1,3,5,7, or 1,3 with --recovery)',
+    sizes,
+  )
+  .option('--faults <names>', 'faults to choose from, or `none` (default: all)', faultNames)
   .option('--jobs <count>', 'processes at a time', whole, defaultJobs())
   .option('--seconds <seconds>', 'for how long things go wrong in each run', positive)
   .option('--rate <operations>', 'how many client operations come up in a simulated second', positive)
@@ -100,9 +100,14 @@ const program = new Command('npm run sim --')
 program.options.find(({ long }) => long === '--window')!.argParser(window)
 
 const flags = program.parse().opts<Flags>()
+const defaults = defaultsOf(flags)
+const unknown = flags.faults?.find((name) => !defaults.faults.includes(name))
+if (unknown !== undefined)
+  program.error(`error: there is no fault ${unknown}. There are: ${defaults.faults.join(', ')}.`)
 const options: PlanOptions = {
-  nodes: flags.nodes,
-  faults: flags.faults,
+  recovery: flags.recovery,
+  nodes: flags.nodes ?? defaults.nodes,
+  faults: flags.faults ?? defaults.faults,
   troubleMs: flags.seconds === undefined ? undefined : flags.seconds * 1000,
   only: flags.only,
   rate: flags.rate,
@@ -163,11 +168,10 @@ async function replay(seed: number): Promise<void> {
     if (flags.trace) console.log(inWords(line))
     if (flags.mermaid !== undefined) lines.push(line)
   }
-  const plan = planOf(seed, options)
-  const result = await run(plan, isWanted ? write : undefined)
+  const result = await scenarioOf(seed, options).run(isWanted ? write : undefined)
   if (flags.mermaid !== undefined) {
     const shown = flags.window ? lines : lines.filter(({ at }) => at >= result.simulatedMs - 1000)
-    const ids = Array.from({ length: plan.nodes }, (_, i) => `n${i + 1}`)
+    const ids = Array.from({ length: result.nodes }, (_, i) => `n${i + 1}`)
     writeFileSync(flags.mermaid, sequenceDiagram(shown, ids))
   }
   const totals = new Totals()
@@ -205,9 +209,9 @@ function replayCommand(seed: number, failing: PlanOptions): string {
 
 function flagsOf(failing: PlanOptions): string {
   const { nodes, faults, troubleMs, only, rate, leaseHolders, lockTakers, clockDrift } = failing
-  const parts = []
-  if (String(nodes) !== String(DEFAULT_PLAN.nodes)) parts.push(` --nodes ${nodes.join(',')}`)
-  if (String(faults) !== String(ALL_FAULTS)) parts.push(` --faults ${faults.join(',') || 'none'}`)
+  const parts = failing.recovery ? [' --recovery'] : []
+  if (String(nodes) !== String(defaults.nodes)) parts.push(` --nodes ${nodes.join(',')}`)
+  if (String(faults) !== String(defaults.faults)) parts.push(` --faults ${faults.join(',') || 'none'}`)
   if (troubleMs !== undefined) parts.push(` --seconds ${troubleMs / 1000}`)
   if (rate !== undefined) parts.push(` --rate ${rate}`)
   if (leaseHolders !== undefined) parts.push(` --lease-holders ${leaseHolders}`)

@@ -1,11 +1,5 @@
 import { pino } from 'pino'
-import {
-  DamagedDataError,
-  DiskError,
-  DiskFullError,
-  OlderCopyError,
-  type StopError,
-} from '../../../src/errors.ts'
+import { DamagedDataError, DiskError, DiskFullError, OlderCopyError } from '../../../src/errors.ts'
 import { decodeFeatureLevel, Level, NEWEST_LEVEL } from '../../../src/kv/feature-level.ts'
 import type { ApplyResult, StateMachine } from '../../../src/kv/types.ts'
 import { membersOf } from '../../../src/raft/configuration.ts'
@@ -393,7 +387,7 @@ export class SimulatedNode {
 }
 
 /** Disks fail and fill up; nothing else may end a node. */
-function isExcusable(why: Error | StopError): boolean {
+export function isExcusable(why: unknown): boolean {
   if (why instanceof DamagedDataError) return false
   return why instanceof DiskError || why instanceof DiskFullError
 }

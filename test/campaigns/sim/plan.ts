@@ -57,6 +57,8 @@ export interface Plan {
 }
 
 export interface PlanOptions {
+  /** Simulates archives, standbys and restores across several clusters. Default: one cluster and its clients. */
+  readonly recovery?: boolean | undefined
   /** How many nodes a cluster may have. */
   readonly nodes: readonly number[]
   /** The names of the faults to choose from; empty: none. */

@@ -9,13 +9,14 @@ export function progressLine(totals: Totals, elapsedMs: number): string {
     `${(seeds / (elapsedMs / 1000)).toFixed(1)}/s`,
     `${Math.round(simulatedMs / 1000)} s simulated (${Math.round(simulatedMs / elapsedMs)} times real time)`,
     `${faultCount} faults of ${faults.size} kinds`,
-    `${operations} operations, ${totals.outcomes.get('ok') ?? 0} ok`,
+    ...(totals.recovery.size > 0 ? [] : [`${operations} operations, ${totals.outcomes.get('ok') ?? 0} ok`]),
     `${violations} violations`,
   ].join(' · ')
 }
 
 /** All that was counted. */
 export function summary(totals: Totals, elapsedMs: number): string {
+  if (totals.recovery.size > 0) return recoverySummary(totals, elapsedMs)
   const { events, realMs, simulatedMs, checks, operations, committed } = totals
   const eventsAMinute = Math.round((events / realMs) * 60_000)
   const lines = [
@@ -38,8 +39,23 @@ export function summary(totals: Totals, elapsedMs: number): string {
   return lines.join('\n')
 }
 
+/** Counts named `subject: what` are grouped by subject. */
+function recoverySummary({ faults, recovery, simulatedMs, events }: Totals, elapsedMs: number): string {
+  const subjects = new Map<string, Map<string, number>>()
+  for (const [name, count] of recovery) {
+    const [subject, what] = name.split(': ') as [string, string]
+    subjects.set(subject, (subjects.get(subject) ?? new Map<string, number>()).set(what, count))
+  }
+  return [
+    section('faults', faults),
+    ...[...subjects].map(([subject, counts]) => section(subject, counts)).sort(),
+    `time: ${(elapsedMs / 1000).toFixed(1)} s real, ${(simulatedMs / 1000).toFixed(0)} s simulated, ${events} events`,
+  ].join('\n')
+}
+
 /** The line that ends every report. */
-export function lastLine({ seeds, histories, violations }: Totals): string {
+export function lastLine({ seeds, histories, violations, recovery }: Totals): string {
+  if (recovery.size > 0) return `seeds: ${seeds}, violations: ${violations}`
   return `seeds: ${seeds}, histories: ${histories}, violations: ${violations}`
 }
 

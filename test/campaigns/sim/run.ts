@@ -37,6 +37,8 @@ export interface RunResult {
   readonly committed: number
   readonly checks: number
   readonly history: readonly Recorded[]
+  /** Only in a simulation of recovery: what was exercised, and how often. */
+  readonly recovery?: Readonly<Record<string, number>>
 }
 
 /** A run goes on until so many operations were answered. */

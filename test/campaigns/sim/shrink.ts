@@ -1,13 +1,13 @@
 import { fewest } from '../../support/fewest.ts'
-import { type PlanOptions, type PlannedFault, planOf } from './plan.ts'
-import { run } from './run.ts'
+import type { PlanOptions, PlannedFault } from './plan.ts'
+import { scenarioOf } from './scenario.ts'
 import type { Breach } from './stage.ts'
 
 /** A run that still breaks the same rule, with less going wrong. */
 export interface Shrunk {
   readonly options: PlanOptions
   readonly breach: Breach
-  readonly faults: readonly PlannedFault[]
+  readonly faults: readonly PlannedFault<never>[]
   /** How many runs that took. */
   readonly runs: number
 }
@@ -23,7 +23,7 @@ export async function shrink(
   seed: number,
   options: PlanOptions,
   said: (how: string) => void,
-  breachIn = async (tried: PlanOptions) => (await run(planOf(seed, tried))).breach,
+  breachIn = async (tried: PlanOptions) => (await scenarioOf(seed, tried).run()).breach,
 ): Promise<Shrunk | undefined> {
   let runs = 0
   const breachOf = (tried: PlanOptions): Promise<Breach | undefined> => {
@@ -33,7 +33,10 @@ export async function shrink(
   const first = await breachOf(options)
   if (first === undefined) return undefined
   let breach = first
-  let best: PlanOptions = { ...options, only: planOf(seed, options).faults.map(({ number }) => number) }
+  let best: PlanOptions = {
+    ...options,
+    only: scenarioOf(seed, options).plan.faults.map(({ number }) => number),
+  }
   const attempt = async (tried: PlanOptions): Promise<boolean> => {
     const found = await breachOf(tried)
     if (found?.rule !== first.rule) return false
@@ -44,14 +47,14 @@ export async function shrink(
     )
     return true
   }
-  const troubleMs = Math.ceil(Math.min(planOf(seed, options).troubleMs, breach.at + 1))
+  const troubleMs = Math.ceil(Math.min(scenarioOf(seed, options).plan.troubleMs, breach.at + 1))
   await attempt({
     ...best,
     troubleMs,
-    only: planOf(seed, best)
-      .faults.filter(({ at }) => at <= breach.at)
+    only: scenarioOf(seed, best)
+      .plan.faults.filter(({ at }) => at <= breach.at)
       .map(({ number }) => number),
   })
   await fewest(best.only!, (only) => attempt({ ...best, only }))
-  return { options: best, breach, faults: planOf(seed, best).faults, runs }
+  return { options: best, breach, faults: scenarioOf(seed, best).plan.faults, runs }
 }

@@ -25,9 +25,13 @@ export class Totals {
   /** In how many seeds something became of the states on disk, such as `rows deleted`. */
   readonly cleaning = new Map<string, number>()
 
+  /** What the simulation of recovery has exercised. */
+  readonly recovery = new Map<string, number>()
+
   add(result: RunResult): void {
     this.seeds++
-    if (result.breach === undefined || result.breach.rule === 'linearizability') this.histories++
+    const isChecked = result.breach === undefined || result.breach.rule === 'linearizability'
+    if (isChecked && result.recovery === undefined) this.histories++
     if (result.breach !== undefined) this.violations++
     this.events += result.events
     this.checks += result.checks
@@ -41,6 +45,7 @@ export class Totals {
     addAll(this.outcomes, result.outcomes)
     addAll(this.transitions, result.transitions)
     addAll(this.watches, result.watches)
+    addAll(this.recovery, result.recovery ?? {})
     addAll(this.turns, result.turns)
     addAll(this.fastWrites, result.fastWrites)
     for (const what of Object.keys(result.cleaning)) addAll(this.cleaning, { [what]: 1 })

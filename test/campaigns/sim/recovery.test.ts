@@ -1,0 +1,47 @@
+import assert from 'node:assert/strict'
+import { before, describe, it } from 'node:test'
+import type { RunResult } from './run.ts'
+import { defaultsOf, scenarioOf } from './scenario.ts'
+import { Totals } from './totals.ts'
+
+/** `.ci/run` has many more. */
+const SEEDS = [1, 2, 3, 4]
+const OPTIONS = defaultsOf({ recovery: true })
+
+describe('the simulation of recovery', () => {
+  const results: RunResult[] = []
+
+  before(async () => {
+    for (const seed of SEEDS) results.push(await scenarioOf(seed, OPTIONS).run())
+  })
+
+  it('breaks no rule', () => {
+    const broken = results.flatMap(({ seed, breach }) =>
+      breach ? [`${breach.rule}: ${breach.what}\n  npm run sim -- --recovery --replay ${seed}`] : [],
+    )
+    assert.deepEqual(broken, [])
+  })
+
+  it('exercises archives, standbys, promotions and restores', () => {
+    const totals = new Totals()
+    for (const result of results) totals.add(result)
+    const expected = [
+      'archive: moments rebuilt',
+      'archive: complete at the end',
+      'standby: replays',
+      'operator: promote',
+      'operator: restore an archive',
+      'clients: lease ids',
+    ]
+    assert.deepEqual(
+      expected.filter((what) => !totals.recovery.has(what)),
+      [],
+    )
+  })
+
+  it('replays a seed exactly, also with a trace', async () => {
+    const { seed, traceHash, recovery } = results[0]!
+    const again = await scenarioOf(seed, OPTIONS).run(() => {})
+    assert.deepEqual([again.traceHash, again.recovery], [traceHash, recovery])
+  })
+})

@@ -1,0 +1,154 @@
+import type { Cluster, Step } from '../cluster.ts'
+import { keysText, type State, textOf, within } from '../history.ts'
+import type { RecoveryWorld } from '../world.ts'
+
+/** The TTL that docs/follow.md promises for a lease whose own cannot be known. */
+const UNKNOWN_TTL_MS = 24 * 3_600_000
+
+/** What is known about one standby. */
+interface Following {
+  /** The sites that it was pointed at, and the clusters that have run there since. */
+  readonly sites: Set<string>
+  readonly sources: Set<Cluster>
+  /** Its last complete state. Any later one must continue it. */
+  kept: State | undefined
+  /** The revision of its last copy. Later changes were replayed. */
+  copiedAt: number
+  /** Since when it has followed, in milliseconds. */
+  readonly sinceMs: number
+  /** The operator has allowed it to give up its data. */
+  mayDiscard: boolean
+}
+
+/** Checks that a standby has a prefix of its source's history, or has stopped for a reason. */
+export class StandbyChecks {
+  readonly #world: RecoveryWorld
+  readonly #standbys = new Map<Cluster, Following>()
+
+  constructor(world: RecoveryWorld) {
+    this.#world = world
+  }
+
+  /** The operator is about to point a standby at a site. */
+  follows(standby: Cluster, site: string, mayDiscard: boolean): void {
+    const known = this.#standbys.get(standby) ?? {
+      sites: new Set(),
+      sources: new Set(),
+      kept: undefined,
+      copiedAt: 0,
+      sinceMs: this.#world.events.now,
+      mayDiscard,
+    }
+    known.mayDiscard ||= mayDiscard
+    this.#standbys.set(standby, known)
+    known.sites.add(site)
+    const source = this.#world.clusterAt(site)
+    if (source !== undefined) known.sources.add(source)
+  }
+
+  /** A cluster has started, maybe in place of a source. */
+  started(cluster: Cluster): void {
+    for (const { sites, sources } of this.#standbys.values())
+      if (sites.has(cluster.site)) sources.add(cluster)
+  }
+
+  /** Checks an entry. Returns the history that it has replayed a part of, if any. */
+  stepped(standby: Cluster, before: Step, after: Step): State['replayed'] {
+    const { following } = after.mirroring
+    if (following === undefined) return undefined
+    const known = this.#standbys.get(standby)!
+    const { state } = after
+    const prefix = textOf(following.prefix)
+    const { kept, mayDiscard } = known
+    const continuing = [...known.sources].filter(({ history }) => !kept || history.has(kept, prefix))
+    if (isStopped(after) && !isStopped(before)) this.#stopped(standby, known, continuing)
+    const isCopy =
+      before.mirroring.following?.copyingAfter !== undefined || after.compactedRevision === state.revision
+    const isSame =
+      state.revision === before.state.revision && keysText(state.keys) === keysText(before.state.keys)
+    const isComplete = following.copyingAfter === undefined
+    if (isSame && !(isComplete && before.mirroring.following?.copyingAfter !== undefined)) {
+      for (const source of continuing) if (kept || standby.parents.size === 0) standby.parents.add(source)
+      return undefined
+    }
+    if (isStopped(before)) standby.broken('standbys', 'it changes although it has stopped')
+    const allowed = mayDiscard ? [...known.sources] : continuing
+    const source = allowed.findLast(({ history, revision }) =>
+      isComplete ? history.has(state, prefix) : revision >= state.revision,
+    )
+    if (source === undefined) {
+      const [from, to] = [kept ?? before.state, state].map(
+        (each) => `${each.revision} {${keysText(each.keys)}}`,
+      )
+      standby.broken('standbys', `no source has a history that leads from revision ${from} to ${to}`)
+      return undefined
+    }
+    standby.parents.add(source)
+    if (!isComplete) return undefined
+    known.kept = state
+    if (isCopy) {
+      known.copiedAt = state.revision
+      known.mayDiscard = false
+    }
+    this.#world.count(`standby: ${isCopy ? (kept ? 'later copies' : 'first copies') : 'replays'}`)
+    this.#checkTtls(standby, source, known, state)
+    return isCopy ? undefined : { from: source.history, prefix }
+  }
+
+  #checkTtls(standby: Cluster, source: Cluster, { copiedAt }: Following, state: State): void {
+    for (const { text, lease, modRevision } of state.keys) {
+      const real = lease === 0n ? undefined : source.history.at(state.revision)[0]?.leases?.get(lease)
+      if (real === undefined) continue
+      const own = state.leases!.get(lease)
+      const isCarried =
+        modRevision > Math.max(copiedAt, source.identifiedAt) && !this.#world.isEtcd(source.site)
+      if (own !== real && (isCarried || own !== UNKNOWN_TTL_MS))
+        standby.broken('standby leases', `the lease of ${text} has a TTL of ${own} ms instead of ${real} ms`)
+      this.#world.count(own === real ? 'standby: exact TTLs' : 'standby: unknown TTLs')
+    }
+  }
+
+  /** A standby may stop only if a source is another cluster or differs from it, or has compacted the evidence that it does not. */
+  #stopped(standby: Cluster, { sources, kept, sinceMs }: Following, continuing: readonly Cluster[]): void {
+    const inOrder = [...sources]
+    const isReplaced = inOrder.some((source, i) => i > 0 && !this.#isSuccessor(source, inOrder[i - 1]!))
+    const differs = isReplaced || continuing.length < sources.size || (kept === undefined && sources.size > 1)
+    const cannotTell = continuing.some(
+      (source) =>
+        (sources.size > 1 || this.#world.isEtcd(source.site) || source.identifiedAtMs > sinceMs) &&
+        source.step!.compactedRevision > (kept?.revision ?? 0),
+    )
+    this.#world.count(differs ? 'standby: stops, source differs' : 'standby: stops, no proof')
+    if (!differs && !cannotTell)
+      standby.broken('standbys', `it stops for no reason: ${standby.step!.mirroring.following!.stopped}`)
+  }
+
+  /** True if a cluster can show that it continues another. The backup of an older release's standby does not name its source. */
+  #isSuccessor(cluster: Cluster, other: Cluster): boolean {
+    const older = [...this.#standbys.keys()].filter(({ plan }) => plan.upgrades.size > 0)
+    const isBetween = (standby: Cluster): boolean =>
+      cluster.descendsFrom(standby) && !other.descendsFrom(standby)
+    return cluster.descendsFrom(other) && !older.some(isBetween)
+  }
+
+  /** Describes what a standby still lacks; undefined if it is up to date, has stopped, or has no source. */
+  lag(standby: Cluster): string | undefined {
+    const step = standby.step!
+    const { following } = step.mirroring
+    const source = following && this.#world.clusterAt(following.source)
+    if (following === undefined || source === undefined || isStopped(step)) return undefined
+    const { keys, leases } = source.step!.state
+    const isCurrent =
+      following.copyingAfter === undefined &&
+      keysText(step.state.keys) === keysText(within(keys, textOf(following.prefix))) &&
+      [...step.state.leases!.keys()].every((id) => leases!.has(id))
+    if (isCurrent) return undefined
+    const error = standby.leader?.services?.standby.status?.error
+    return `the standby is at revision ${standby.revision}, and ${source.label} at ${source.revision}: ${error}`
+  }
+}
+
+/** True if a standby waits for an operator. */
+export function isStopped({ mirroring: { following } }: Step): boolean {
+  return following?.stopped !== undefined
+}

@@ -1,0 +1,93 @@
+import { outsidePromises, runMicrotasks } from '../engine/microtasks.ts'
+import type { RunResult } from '../run.ts'
+import type { TraceLine } from '../trace.ts'
+import type { Cluster } from './cluster.ts'
+import { Operator } from './operator.ts'
+import type { RecoveryPlan } from './plan.ts'
+import { RecoveryWorld } from './world.ts'
+
+/** The interval at which a moment of each running archive is rebuilt, in milliseconds. */
+const CHECK_MS = 3000
+
+/** Once the faults have ended, the operator and then the copies each have this long, in milliseconds. */
+const RECOVERY_MS = 40_000
+
+/** Runs a recovery plan to its end, or to the first rule that is broken. */
+export function runRecovery(plan: RecoveryPlan, write?: (line: TraceLine) => void): Promise<RunResult> {
+  return outsidePromises(() => {
+    const began = performance.now()
+    const world = new RecoveryWorld(plan, write)
+    const operator = new Operator(world)
+    /** Starts a task, and returns a function that tells whether it has ended. */
+    const begin = (task: Promise<void>): (() => boolean) => {
+      let isDone = false
+      task.then(
+        () => (isDone = true),
+        (error) => world.threw(error),
+      )
+      runMicrotasks()
+      return () => isDone
+    }
+
+    world.schedule(plan.faults, ({ leastNodes }, dice) => {
+      const clusters = world.running.filter(({ ids }) => ids.length >= leastNodes)
+      return clusters.length === 0 ? undefined : dice.pick(clusters)
+    })
+    const hasFinished = begin(operator.work())
+    for (let at = CHECK_MS; at < plan.troubleMs; at += CHECK_MS)
+      world.events.schedule(
+        at,
+        () => void world.archives.check(world.running).catch((error) => world.threw(error)),
+      )
+    world.until(plan.troubleMs)
+
+    world.endFaults()
+    for (const { nodes } of world.running) for (const node of nodes) node.heal()
+    runMicrotasks()
+    if (!world.until(world.events.now + RECOVERY_MS, hasFinished))
+      world.broken('liveness', "the operator's last move does not end")
+    if (!world.until(world.events.now + 2 * RECOVERY_MS, begin(expectCopies(world, operator))))
+      world.broken('liveness', 'the last checks do not end')
+    return resultOf(world, performance.now() - began)
+  })
+}
+
+/** With no more writes, every archive and standby reaches the present. */
+async function expectCopies(world: RecoveryWorld, { process }: Operator): Promise<void> {
+  const { archives, events, standbys } = world
+  const lagOf = async (cluster: Cluster): Promise<string | undefined> => {
+    const { leader, step } = cluster
+    if (leader?.replica?.machine.applied.term !== (leader?.replica?.status.term ?? -1))
+      return 'it has no leader'
+    return step!.isIdentified ? (standbys.lag(cluster) ?? archives.lag(cluster)) : 'it has no identity'
+  }
+  for (const application of [...world.applications]) application.kill()
+  const deadline = events.now + RECOVERY_MS
+  for (const cluster of world.running) {
+    for (let lag; cluster.isRunning && (lag = await lagOf(cluster)) !== undefined; await process.sleep(500))
+      if (events.now > deadline) return cluster.broken('liveness', lag)
+  }
+  await archives.check(world.clusters)
+}
+
+function resultOf(world: RecoveryWorld, realMs: number): RunResult {
+  const { plan, breach, trace, events, faults, counts } = world
+  return {
+    ...NOT_COUNTED,
+    seed: plan.seed,
+    breach,
+    traceHash: trace.hash,
+    events: events.count,
+    simulatedMs: events.now,
+    realMs,
+    nodes: plan.nodes,
+    faults: Object.fromEntries(faults),
+    recovery: Object.fromEntries(counts),
+  }
+}
+
+/** What only the simulation of a single cluster counts. */
+const NOT_COUNTED = Object.freeze({
+  ...{ outcomes: {}, cleaning: {}, watches: {}, turns: {}, fastWrites: {}, transitions: {} },
+  ...{ leaders: 0, committed: 0, checks: 0, history: [] },
+})

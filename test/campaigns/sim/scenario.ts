@@ -1,0 +1,26 @@
+import { DEFAULT_PLAN, type Plan, type PlannedFault, planOf, type PlanOptions } from './plan.ts'
+import { DEFAULT_RECOVERY, recoveryPlanOf } from './recovery/plan.ts'
+import { runRecovery } from './recovery/run.ts'
+import { run, type RunResult } from './run.ts'
+import type { TraceLine } from './trace.ts'
+
+/** One seed of either simulation: that of a single cluster, or that of recovery. */
+export interface Scenario {
+  readonly plan: Pick<Plan, 'troubleMs'> & { readonly faults: readonly PlannedFault<never>[] }
+  run(write?: (line: TraceLine) => void): Promise<RunResult>
+}
+
+/** What a seed stands for. */
+export function scenarioOf(seed: number, options: PlanOptions): Scenario {
+  if (options.recovery) {
+    const plan = recoveryPlanOf(seed, options)
+    return { plan, run: (write) => runRecovery(plan, write) }
+  }
+  const plan = planOf(seed, options)
+  return { plan, run: (write) => run(plan, write) }
+}
+
+/** The options of a simulation without any flags. */
+export function defaultsOf({ recovery }: Pick<PlanOptions, 'recovery'>): PlanOptions {
+  return recovery ? DEFAULT_RECOVERY : DEFAULT_PLAN
+}
