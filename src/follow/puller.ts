@@ -87,7 +87,7 @@ export class Puller {
     const isProven =
       revision <= 1 ||
       checkHead(head, sourceIdsOf(following), revision) ||
-      (await hasSameKeys(source, machine))
+      (await hasSameKeys(source, machine, head))
     if (!isProven) {
       if (!following.mayRecopy) throw unverifiable(revision)
       await assertCopyFits(source, machine, head.revision)

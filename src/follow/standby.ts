@@ -147,7 +147,7 @@ export class Standby {
     if (following === undefined || revision <= 1 || checkHead(head, sourceIdsOf(following), revision))
       return head
     try {
-      if (!(await hasSameKeys(source, machine, SAMPLE_KEYS)) && !mayRecopy) throw unverifiable(revision)
+      if (!(await hasSameKeys(source, machine, head, SAMPLE_KEYS)) && !mayRecopy) throw unverifiable(revision)
     } catch (error) {
       // A standby that is taking changes cannot be compared. The next connection will do that.
       if (machine.revision === revision && !machine.isBusy) throw error

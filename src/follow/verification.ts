@@ -59,35 +59,43 @@ export function checkHead(head: Head, known: ClusterIds, revision: number): bool
  * because the source has compacted that revision, or an interrupted copy has left a mix of revisions. Rejects with DivergedError if
  * they differ, and with UnavailableError if the standby changes meanwhile.
  *
+ * An older etcd reports no progress, so the standby of a quiet prefix stays at a revision that is soon compacted. If the source
+ * still has exactly the standby's keys at its head, that is proof, too.
+ *
  * @param maxKeys stops after this many keys, for a quick check
  */
 export async function hasSameKeys(
   source: Source,
   machine: StateMachine,
+  head: Head,
   maxKeys = Infinity,
 ): Promise<boolean> {
   const { revision } = machine
   const isIncomplete = machine.mirroring.following?.copyingAfter !== undefined
-  let count = 0
-  try {
-    for await (const { own, entry } of paired(source.entries(revision), machine, revision)) {
-      if (++count > maxKeys) break
-      if (isEqual(own, entry) || (isIncomplete && own === undefined)) continue
-      if (isIncomplete) return false
-      throw new DivergedError(`has other keys at revision ${revision}`)
+  const compareAt = async (at: number): Promise<'compacted' | 'different' | 'same'> => {
+    let count = 0
+    try {
+      for await (const { own, entry } of paired(source.entries(at), machine, revision)) {
+        if (++count > maxKeys) break
+        if (!isEqual(own, entry) && !(isIncomplete && own === undefined)) return 'different'
+      }
+      return 'same'
+    } catch (error) {
+      if (error instanceof CompactedError) return 'compacted'
+      throw error
     }
-    return true
-  } catch (error) {
-    if (error instanceof CompactedError) return false
-    throw error
   }
+  const outcome = await compareAt(revision)
+  if (isIncomplete) return outcome === 'same'
+  if (outcome === 'different') throw new DivergedError(`has other keys at revision ${revision}`)
+  return outcome === 'same' || (await compareAt(head.revision)) === 'same'
 }
 
 /** The error for a source of which `hasSameKeys` proves nothing. */
 export function unverifiable(revision: number): DivergedError {
   return new DivergedError(
     `cannot be compared with this standby at revision ${revision}, so it may have been restored or replaced`,
-    'if it was not, repeat `balsa follow` with --recopy; otherwise promote it, or start a new standby',
+    'if the source is intact, repeat `balsa follow` with --recopy; otherwise promote the standby, or start a new one',
   )
 }
 

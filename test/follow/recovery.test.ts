@@ -137,6 +137,21 @@ describe('a standby', { concurrency: true }, () => {
     assert.equal(await west.client.get('old'), undefined)
   })
 
+  it('needs no permission if the followed keys have not changed since its compacted revision', async () => {
+    await using east = await Site.start('east')
+    await using west = await Site.start('west')
+    const first = await east.client.put('quiet/a', '')
+    assert.match(await west.run('follow', `etcd://${east.address}`, '--prefix', 'quiet/'), /^0/)
+    await west.reaches(first)
+    await west.restart(async () => {
+      await east.client.put('busy', '')
+      await east.client.compact((await east.client.put('busy', '')).revision)
+    })
+    assert.equal((await west.when(({ revision, stopped }) => stopped || revision === 4)).stopped, false)
+    await west.reaches(await east.client.put('quiet/b', ''))
+    assert.equal(await west.client.count({ prefix: 'quiet/' }), 2)
+  })
+
   for (const [scheme, ttlMs] of [
     ['', HOUR.ttlMs],
     ['etcd://', 24 * HOUR.ttlMs],
