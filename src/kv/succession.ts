@@ -11,8 +11,11 @@ const REVISION_GAP = 2 ** 40
 /** The highest revision at which a cluster can begin. It leaves room for its own, and for another restore. */
 export const MAX_FIRST_REVISION = Number.MAX_SAFE_INTEGER - REVISION_GAP
 
-/** A provisional gap is a multiple of this, and is recognized by that: older releases could not keep a flag. */
-const PROVISIONAL_STEP = 2 ** 20
+/**
+ * A provisional gap is a multiple of this, and is recognized by that: older releases could not keep a flag. Two steps must be fewer
+ * microseconds than an election takes, or the provisional revision could be ahead of the first leader's clock.
+ */
+const PROVISIONAL_STEP = 2 ** 16
 
 /** A clock that shows an earlier time than this, in milliseconds since 1970, was never set. Some machines start at 1970. */
 const EARLIEST_MS = Date.UTC(2026, 0)

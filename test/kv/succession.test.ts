@@ -33,6 +33,10 @@ describe('a cluster that continues another', () => {
         assert.equal(beginning({ revision: 50, featureLevel }, {}, clock), clock)
   })
 
+  it('begins at that clock even if the old cluster began less than a second ago', () => {
+    assert.equal(beginning({ revision: NOW }, { reached: NOW + 5 }, NOW + 500_000), NOW + 500_000)
+  })
+
   it('begins far above all that is known if the clocks are behind, or were never set', () => {
     for (const featureLevel of [Level.EtcdRules, Level.Identity])
       for (const clock of [0, NOW - 1000])
