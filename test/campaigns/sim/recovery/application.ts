@@ -53,6 +53,8 @@ export class Application {
     applications.splice(applications.indexOf(this), 1)
     this.#process.kill()
     network.died(this.#process, false)
+    // Nothing leaves a dead process. But Node keeps the signals of held locks until they abort, and with them the whole run.
+    void this.#client.close()
   }
 
   /** Writes this many revisions as fast as possible. */

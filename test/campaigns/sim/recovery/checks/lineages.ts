@@ -25,6 +25,8 @@ export class LineageChecks {
   readonly #ids = new Map<Cluster, Set<string>>()
   /** The sessions that a standby had before it joined the lineage. They count only if they outlive its promotion. */
   readonly #earlySessions = new Map<Cluster, number[]>()
+  /** The clusters that have held data below that level. */
+  readonly #older = new Set<Cluster>()
   /** By value. */
   readonly #writes = new Map<string, Write>()
   /** By client: the newest cluster with an identity that has acknowledged one of its writes. */
@@ -65,6 +67,7 @@ export class LineageChecks {
 
   stepped(cluster: Cluster, before: Step, after: Step, result: ApplyResult, machine: StateMachine): void {
     const { revision, keys, leases } = after.state
+    if (before.state.revision > 1 && before.featureLevel < Level.Identity) this.#older.add(cluster)
     const isFollowing = after.mirroring.following !== undefined
     const early = this.#earlySessions.get(cluster) ?? []
     if ('session' in result && result.session > 0) {
@@ -106,15 +109,12 @@ export class LineageChecks {
     if (earlier !== undefined) cluster.broken('unique ids', `${name} was issued before, by ${earlier.label}`)
   }
 
-  /** A client may move to a successor. An ancestor from before identities can only be recognized by its name. */
+  /** A client may move to a successor. An ancestor that was recorded before identities is known only by its name. */
   #mayMove(from: Cluster, to: Cluster): boolean {
     if (to.descendsFrom(from)) return true
-    const isNamesake = (other: Cluster): boolean => other.name === from.name && other.plan.upgrades.size > 0
-    const { clusters } = this.#world
-    return (
-      !from.descendsFrom(to) &&
-      clusters.some((other) => other !== to && isNamesake(other) && to.descendsFrom(other))
-    )
+    const ancestors = this.#world.clusters.filter((other) => to.descendsFrom(other))
+    const hasNamesake = ancestors.some((other) => other !== to && other.name === from.name)
+    return !from.descendsFrom(to) && hasNamesake && ancestors.some((other) => this.#older.has(other))
   }
 
   /** All clusters that have an ancestor in common with this one. */
