@@ -69,6 +69,8 @@ export class Archiver {
   #damage = ''
   #turnEndsAt = 0
   #baseAtMs = 0
+  /** The revision of the newest base, which may still be uploading; Infinity while its snapshot is taken. */
+  #baseRevision = 0
   #warning = ''
   #complainedAt: number | undefined
 
@@ -209,8 +211,9 @@ export class Archiver {
 
   /** Some changes or events are gone, so only a new base leads on. */
   #passLoss(): void {
-    if (this.#parts.replica.machine.revision > this.neededRevision) return this.#skipToPresent()
-    // A skip within one revision would not show in the names of the segments. So nothing is written before the base.
+    const { revision } = this.#parts.replica.machine
+    if (revision > Math.max(this.neededRevision, this.#baseRevision)) return this.#skipToPresent()
+    // A skip within the revision at which a segment or a base ends would not show in the names. So nothing is written before a new base.
     this.#losses ||= 1
     void this.#upkeep.run()
   }
@@ -281,12 +284,14 @@ export class Archiver {
     const losses = this.#losses
     if (this.#isCopying) return
     if (this.#broken !== undefined || losses > 0 || isBaseDue(catalog, this.#now, keepMs)) {
+      this.#baseRevision = Infinity
       const snapshot = await replica.snapshot(0)
+      this.#baseRevision = snapshot.meta.revision
       // A copy may have begun meanwhile.
       if (isCopying(snapshot.meta.mirroring)) return await snapshot.close()
       await storeBase(archive, snapshot, author, this.#now, this.#stopped.signal)
       const { revision, position, mirroring } = snapshot.meta
-      if (this.#position?.revision === revision && !this.#isComplete(this.#position))
+      if (this.neededRevision <= revision && !this.#isComplete(this.#position!))
         this.#position = { revision, sequence: mirroring.events.count, index: position.index }
       this.#losses -= losses
       logger.info({ revision }, 'the archive has a new base')
@@ -326,6 +331,7 @@ export class Archiver {
     const sinceMs = this.#broken?.sinceMs ?? this.#now
     this.#broken = reach >= written ? undefined : { revision: Math.max(0, reach), sinceMs }
     this.#baseAtMs = catalog.bases.at(-1)?.timeMs ?? 0
+    this.#baseRevision = catalog.bases.at(-1)?.revision ?? 0
     const gap = spans
       .slice(1)
       .map(({ first }, i) => ({ from: replica.machine.lineage.settled(spans[i]!.last) + 1, to: first - 1 }))
