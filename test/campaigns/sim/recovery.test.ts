@@ -4,8 +4,8 @@ import type { RunResult } from './run.ts'
 import { defaultsOf, scenarioOf } from './scenario.ts'
 import { Totals } from './totals.ts'
 
-/** `.ci/run` has many more. */
-const SEEDS = [1, 2, 3, 4]
+/** `.ci/run` has many more. In 926, the archive loses events at the revision of its newest base. */
+const SEEDS = [1, 2, 3, 926]
 const OPTIONS = defaultsOf({ recovery: true })
 
 describe('the simulation of recovery', () => {

@@ -103,6 +103,11 @@ export class ArchiveChecks {
       const sample = clusters.includes(folder.cluster) && (await this.sample(this.#dice, [folder]))
       if (!sample) continue
       const { cluster, archive, moment, mustBeLast } = sample
+      const catalog = await archive.catalog()
+      const reach = reachOf(catalog, catalog.bases[0]!.revision)
+      // A base may be ahead of the changes for a while. A segment may not: its writer has skipped some.
+      if (!folder.mayHaveGap && catalog.segments.some(({ first }) => first > reach + 1))
+        cluster.broken('archives', `it skips the changes after revision ${reach}, although none were dropped`)
       const state = await rebuild(archive, moment)
       const mismatch = cluster.history.mismatch(state, moment.revision, mustBeLast)
       if (mismatch !== undefined)

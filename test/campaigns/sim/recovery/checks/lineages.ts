@@ -25,8 +25,8 @@ export class LineageChecks {
   readonly #ids = new Map<Cluster, Set<string>>()
   /** The sessions that a standby had before it joined the lineage. They count only if they outlive its promotion. */
   readonly #earlySessions = new Map<Cluster, number[]>()
-  /** The clusters that have held data below that level. */
-  readonly #older = new Set<Cluster>()
+  /** True once a cluster has followed or continued another while one of the two was below that level. */
+  #hasOldHeir = false
   /** By value. */
   readonly #writes = new Map<string, Write>()
   /** By client: the newest cluster with an identity that has acknowledged one of its writes. */
@@ -67,7 +67,8 @@ export class LineageChecks {
 
   stepped(cluster: Cluster, before: Step, after: Step, result: ApplyResult, machine: StateMachine): void {
     const { revision, keys, leases } = after.state
-    if (before.state.revision > 1 && before.featureLevel < Level.Identity) this.#older.add(cluster)
+    const isHeir = cluster.parents.size > 0 && before.featureLevel < Level.Identity
+    this.#hasOldHeir ||= isHeir || [...cluster.parents].some(({ step }) => !step?.isIdentified)
     const isFollowing = after.mirroring.following !== undefined
     const early = this.#earlySessions.get(cluster) ?? []
     if ('session' in result && result.session > 0) {
@@ -109,12 +110,12 @@ export class LineageChecks {
     if (earlier !== undefined) cluster.broken('unique ids', `${name} was issued before, by ${earlier.label}`)
   }
 
-  /** A client may move to a successor. An ancestor that was recorded before identities is known only by its name. */
+  /**
+   * A client never moves to an ancestor. It does not move to any other cluster but a successor either, unless an ancestor was
+   * recorded before it had an identity: that is known only by its name, which other clusters have too.
+   */
   #mayMove(from: Cluster, to: Cluster): boolean {
-    if (to.descendsFrom(from)) return true
-    const ancestors = this.#world.clusters.filter((other) => to.descendsFrom(other))
-    const hasNamesake = ancestors.some((other) => other !== to && other.name === from.name)
-    return !from.descendsFrom(to) && hasNamesake && ancestors.some((other) => this.#older.has(other))
+    return to.descendsFrom(from) || (this.#hasOldHeir && !from.descendsFrom(to))
   }
 
   /** All clusters that have an ancestor in common with this one. */
