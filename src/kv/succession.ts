@@ -12,10 +12,11 @@ const REVISION_GAP = 2 ** 40
 export const MAX_FIRST_REVISION = Number.MAX_SAFE_INTEGER - REVISION_GAP
 
 /**
- * A provisional gap is a multiple of this, and is recognized by that: older releases could not keep a flag. Two steps must be fewer
- * microseconds than an election takes, or the provisional revision could be ahead of the first leader's clock.
+ * A provisional gap is REVISION_GAP, or leaves this remainder, which no round number does. It is recognized by that, because older
+ * releases could not keep a flag. Two steps must be fewer microseconds than an election takes, or the provisional revision could be
+ * ahead of the first leader's clock.
  */
-const PROVISIONAL_STEP = 2 ** 16
+const PROVISIONAL = Object.freeze({ step: 2 ** 16, remainder: 0xba15 })
 
 /** A clock that shows an earlier time than this, in milliseconds since 1970, was never set. Some machines start at 1970. */
 const EARLIEST_MS = Date.UTC(2026, 0)
@@ -41,7 +42,8 @@ export function revisionAfter(reached: number, wanted: number): number {
  * @param isRaisedFirst false if the cluster may take writes before that, because its feature level has to rise first
  */
 export function provisionalRevision(lastRevision: number, reached: number, isRaisedFirst: boolean): number {
-  const gap = (Math.ceil((reached - lastRevision) / PROVISIONAL_STEP) + 1) * PROVISIONAL_STEP
+  const { step, remainder } = PROVISIONAL
+  const gap = Math.ceil((reached - lastRevision) / step) * step + remainder
   return lastRevision + (isRaisedFirst ? gap : Math.max(gap, REVISION_GAP))
 }
 
@@ -79,7 +81,9 @@ export function identified(
   const parent = lineage.ancestors.at(-1)
   if (clockRevision === undefined || parent?.firstRevision !== revision) return unmoved
   const gap = revision - parent.lastRevision
-  if (gap % PROVISIONAL_STEP !== 0 || (gap === REVISION_GAP && clockRevision <= revision)) return unmoved
+  const isDue =
+    gap === REVISION_GAP ? clockRevision > revision : gap % PROVISIONAL.step === PROVISIONAL.remainder
+  if (!isDue) return unmoved
   const firstRevision = revisionAfter(revision, clockRevision)
   if (firstRevision > MAX_FIRST_REVISION) return unmoved
   const ancestors = continued(lineage, [parent], { lastRevision: revision, firstRevision })

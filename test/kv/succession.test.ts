@@ -48,7 +48,8 @@ describe('a cluster that continues another', () => {
   })
 
   it('keeps a first revision that an operator chose', () => {
-    assert.equal(beginning({ revision: 50 }, { firstRevision: 1000 }, NOW), 1000)
+    for (const firstRevision of [1000, 50 + 2 ** 20, 50 + 2 ** 41])
+      assert.equal(beginning({ revision: 50 }, { firstRevision }, NOW), firstRevision)
   })
 
   it('is restored as by the previous release below the feature level of identities', () => {
