@@ -29,6 +29,8 @@ export type Catcher =
       /** Kinds of fault; absent: the simulator's own mixture. */
       readonly faults: readonly string[] | undefined
     }
+  /** The simulation of archives, standbys and restores, one seed after the other. */
+  | { readonly kind: 'recovery'; readonly seeds: number; readonly faults: readonly string[] }
 
 /** A seeded bug: a classic mistake, as a change to the real source. */
 export interface Mutant {
@@ -62,4 +64,9 @@ export function changingModel(spares: number, seeds = 2000): Catcher {
 /** Caught by simulated clusters of so many nodes, within so many seeds. */
 export function simulation(nodes: number, seeds = 200, faults?: readonly string[]): Catcher {
   return { kind: 'simulation', nodes, seeds, faults }
+}
+
+/** Caught by the simulation of recovery, within so many seeds. Without `faults`, it uses its own mixture. */
+export function recovery(seeds = 200, faults: readonly string[] = []): Catcher {
+  return { kind: 'recovery', seeds, faults }
 }

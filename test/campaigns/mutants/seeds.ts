@@ -11,6 +11,8 @@ export interface SeededResult {
 
 export type SeededCatcher = Exclude<Catcher, { kind: 'tests' }>
 
+const SIMULATION = 'test/campaigns/mutants/simulation-run.ts'
+
 /** The runners of seeds did not do what they are there for: the tree does not start. */
 export class DoesNotStart extends Error {
   override readonly name = 'DoesNotStart'
@@ -36,7 +38,9 @@ export async function runSeeds(
           catcher.seeds,
           +catcher.leases,
         ]
-      : ['test/campaigns/mutants/simulation-run.ts', catcher.nodes, catcher.seeds, ...(catcher.faults ?? [])]
+      : catcher.kind === 'recovery'
+        ? [SIMULATION, 'recovery', catcher.seeds, ...catcher.faults]
+        : [SIMULATION, catcher.nodes, catcher.seeds, ...(catcher.faults ?? [])]
   const ended = await runProgram(root, args.map(String), timeoutMs, signal)
   if (ended.timedOut || signal.aborted) return {}
   const last = ended.output.trimEnd().split('\n').at(-1) ?? ''

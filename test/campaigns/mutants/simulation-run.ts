@@ -1,16 +1,20 @@
-import { ALL_FAULTS, planOf } from '../sim/plan.ts'
-import { run } from '../sim/run.ts'
+import { defaultsOf, scenarioOf } from '../sim/scenario.ts'
 import type { SeededResult } from './seeds.ts'
 
 // A process of its own for mutated clusters: `simulation-run.ts NODES SEEDS [FAULT …]` runs seeds from 1 on
-// until one breaks a rule, and prints what happened as JSON.
+// until one breaks a rule, and prints what happened as JSON. With `recovery` for NODES, it runs that simulation.
 const [nodes, seeds] = process.argv.slice(2, 4).map(Number) as [number, number]
 const chosen = process.argv.slice(4)
-const faults = chosen.length > 0 ? chosen : ALL_FAULTS
+const recovery = process.argv[2] === 'recovery'
+const options = {
+  ...defaultsOf({ recovery }),
+  ...(!recovery && { nodes: [nodes] }),
+  ...(chosen.length > 0 && { faults: chosen }),
+}
 
 async function firstFailure(): Promise<SeededResult> {
   for (let seed = 1; seed <= seeds; seed++) {
-    const { breach } = await run(planOf(seed, { nodes: [nodes], faults }))
+    const { breach } = await scenarioOf(seed, options).run()
     if (breach !== undefined) return { seed, broke: `${breach.rule}: ${breach.what}` }
   }
   return {}

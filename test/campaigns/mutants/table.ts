@@ -7,6 +7,7 @@ import { LEASES } from './table/leases.ts'
 import { MEMBERS } from './table/members.ts'
 import { MEMORY } from './table/memory.ts'
 import { READS } from './table/reads.ts'
+import { RECOVERY } from './table/recovery.ts'
 import { REPLICATION } from './table/replication.ts'
 import { RIGHTS } from './table/rights.ts'
 import { SERVING } from './table/serving.ts'
@@ -34,4 +35,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...LEASES,
   ...RIGHTS,
   ...SERVING,
+  ...RECOVERY,
 ]

@@ -3,6 +3,7 @@ import { Command, InvalidArgumentError } from 'commander'
 import { defaultJobs, runAll } from './jobs.ts'
 import { sequenceDiagram } from './mermaid.ts'
 import type { PlanOptions } from './plan.ts'
+import { LAGGING_SUCCESSOR } from './recovery/target.ts'
 import { lastLine, progressLine, summary } from './report.ts'
 import { defaultsOf, scenarioOf } from './scenario.ts'
 import { shrink } from './shrink.ts'
@@ -101,9 +102,10 @@ program.options.find(({ long }) => long === '--window')!.argParser(window)
 
 const flags = program.parse().opts<Flags>()
 const defaults = defaultsOf(flags)
-const unknown = flags.faults?.find((name) => !defaults.faults.includes(name))
+const known = [...defaults.faults, ...(flags.recovery ? [LAGGING_SUCCESSOR.name] : [])]
+const unknown = flags.faults?.find((name) => !known.includes(name))
 if (unknown !== undefined)
-  program.error(`error: there is no fault ${unknown}. There are: ${defaults.faults.join(', ')}.`)
+  program.error(`error: there is no fault ${unknown}. There are: ${known.join(', ')}.`)
 const options: PlanOptions = {
   recovery: flags.recovery,
   nodes: flags.nodes ?? defaults.nodes,

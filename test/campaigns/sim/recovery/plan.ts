@@ -4,7 +4,7 @@ import type { Fault } from '../faults/fault.ts'
 import { MACHINE_FAULTS } from '../faults/index.ts'
 import { faultsOf, type Plan, type PlannedFault, planOf, type PlanOptions } from '../plan.ts'
 import type { Cluster } from './cluster.ts'
-import { TARGET_FAULTS } from './target.ts'
+import { LAGGING_SUCCESSOR, TARGET_FAULTS } from './target.ts'
 
 /** The places where clusters run. A cluster replaces the previous one at its site, with the same members and addresses. */
 export const SITES: readonly string[] = Object.freeze(['east', 'west', 'north'])
@@ -42,7 +42,7 @@ export function recoveryPlanOf(seed: number, options: PlanOptions): RecoveryPlan
   const usual = planOf(seed, { ...options, faults: [], troubleMs })
   const sizes = new Map(SITES.map((site) => [site, dice.pick(options.nodes)]))
   const nodes = Math.max(...sizes.values())
-  const faults = faultsOf(FAULTS, seed, nodes, troubleMs, options)
+  const faults = faultsOf([...FAULTS, LAGGING_SUCCESSOR], seed, nodes, troubleMs, options)
   return {
     ...usual,
     nodes,

@@ -147,3 +147,27 @@ export const TARGET_FAULTS: readonly Fault<Cluster>[] = [
   outage('slow', 8),
   outage('loses-acks', 8),
 ]
+
+/**
+ * While the target is away, a follower misses some entries, catches up and takes over. Chance rarely combines these, and this takes
+ * most of a run, so it is used only if `--faults` names it.
+ */
+export const LAGGING_SUCCESSOR: Fault<Cluster> = {
+  name: 'lagging-successor',
+  weight: 4,
+  leastNodes: 3,
+  lastsMs: 4000,
+  apply(cluster, dice) {
+    const { outages } = cluster.world.target
+    if (outages.size > 0 || cluster.step?.mirroring.archive === undefined) return undefined
+    const follower = dice.pick(cluster.nodes.filter((node) => node !== cluster.leader))
+    const away = { kind: 'away', host: undefined } as const
+    outages.add(away)
+    follower.crash(false)
+    return () => {
+      follower.start()
+      cluster.events.after(600, () => cluster.leader?.transferLeadership(follower.id))
+      cluster.events.after(1000, () => outages.delete(away))
+    }
+  },
+}

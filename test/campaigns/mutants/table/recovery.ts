@@ -1,0 +1,101 @@
+import { recovery, type Mutant } from '../mutant.ts'
+
+/** Mistakes in archives, standbys and restores. Each loses data or repeats an id while the cluster reports health. */
+export const RECOVERY: readonly Mutant[] = [
+  {
+    name: 'disaster-source-known-by-name',
+    mistake: 'A standby takes a cluster that was founded again under the same name for its source',
+    edits: [
+      {
+        file: 'src/follow/verification.ts',
+        find: `kinshipOf(head, known)`,
+        replace: `kinshipOf({ ...head, identity: known.identity }, known)`,
+      },
+    ],
+    caughtBy: recovery(),
+  },
+  {
+    name: 'disaster-compacted-counts-as-equal',
+    mistake: 'A standby trusts a source without an identity if the revision to compare is compacted',
+    edits: [
+      {
+        file: 'src/follow/verification.ts',
+        find: `if (error instanceof CompactedError) return 'compacted'`,
+        replace: `if (error instanceof CompactedError) return 'same'`,
+      },
+    ],
+    caughtBy: recovery(),
+  },
+  {
+    name: 'disaster-ttl-from-the-present',
+    mistake: 'A standby looks up the lease of a past change at its source, where it may have ended',
+    edits: [
+      {
+        file: 'src/follow/balsa-source.ts',
+        find: `leases: [...leases.values()]`,
+        replace: `leases: [...leases.values()].slice(0, 0)`,
+      },
+    ],
+    caughtBy: recovery(),
+  },
+  {
+    name: 'disaster-lease-ids-repeat',
+    mistake: 'A promoted or restored cluster issues the lease ids that its predecessor has issued',
+    edits: [
+      {
+        file: 'src/kv/succession.ts',
+        find: `identity && Buffer.from(identity).readBigUInt64BE()`,
+        replace: `identity && 0n`,
+      },
+    ],
+    caughtBy: recovery(),
+  },
+  {
+    name: 'disaster-tokens-go-back',
+    mistake: 'Nodes that were restored one by one keep a first revision below that of a later promotion',
+    edits: [
+      {
+        file: 'src/kv/succession.ts',
+        find: `revisionAfter(revision, clockRevision)`,
+        replace: `revisionAfter(revision, 0)`,
+      },
+    ],
+    caughtBy: recovery(),
+  },
+  {
+    name: 'disaster-gap-at-promotion',
+    mistake: 'The archive of a promoted standby skips to a new base, although the history is there',
+    edits: [
+      {
+        file: 'src/archive/writer/feed.ts',
+        find: `    const records: RevisionRecord[] = []\n    const cursor`,
+        replace: `    if (promotion?.lastRevision === this.#revision) return undefined\n    const records: RevisionRecord[] = []\n    const cursor`,
+      },
+    ],
+    caughtBy: recovery(),
+  },
+  {
+    name: 'disaster-prefix-loses-users',
+    mistake: 'The archive of a standby by prefix has its events, but without the users and roles',
+    edits: [
+      {
+        file: 'src/archive/writer/feed.ts',
+        find: `        rights,\n        sequence,`,
+        replace: `        rights: machine.mirroring.following?.prefix.length ? undefined : rights,\n        sequence,`,
+      },
+    ],
+    caughtBy: recovery(),
+  },
+  {
+    name: 'disaster-users-from-the-journal',
+    mistake: 'A leader that caught up by snapshot archives only the changes of users that it applied itself',
+    edits: [
+      {
+        file: 'src/archive/writer/feed.ts',
+        find: `        rights,\n        sequence,`,
+        replace: `        rights: rights && (this.#journal.noteAt(index) ? rights : new Uint8Array(0)),\n        sequence,`,
+      },
+    ],
+    caughtBy: recovery(200, ['lagging-successor']),
+  },
+]
