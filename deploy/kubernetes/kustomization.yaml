@@ -18,4 +18,4 @@ images:
   # There is no public image: build it from the Dockerfile and push it to a registry that your nodes reach.
   - name: balsa
     newName: balsa
-    newTag: '0.1.0'
+    newTag: '0.2.0'

@@ -1,4 +1,4 @@
-import { spawn } from 'node:child_process'
+import { spawn, spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import {
   chmodSync,
@@ -241,6 +241,7 @@ async function build(root) {
   // Beside dist, not deeper: the source maps hold relative paths.
   const place = `.build-${process.pid}`
   const before = hashOfSources(root)
+  const commit = commitOf(root)
   const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc')
   const code = await run(process.execPath, [compiler, '-p', 'tsconfig.build.json', '--outDir', place], root)
   if (code !== 0) {
@@ -253,10 +254,26 @@ async function build(root) {
   await bundleConsole(join(root, place))
   const main = join(root, place, 'cli', 'main.js')
   if (existsSync(main)) chmodSync(main, 0o755)
+  writeFileSync(join(root, place, 'commit'), commit)
   // Of the sources as they were before: what changed during the build is found the next time.
   writeFileSync(stampFile(join(root, place)), before)
   replaceFolder(root, join(root, place), 'dist')
   return true
+}
+
+/**
+ * The commit that the sources are from, with `-dirty` if they differ from it. Empty if unknown.
+ * @param {string} root
+ */
+export function commitOf(root) {
+  // Git would otherwise report the commit of any repository that contains this directory.
+  if (!existsSync(join(root, '.git'))) return ''
+  /** @param {string[]} args */
+  const git = (...args) => spawnSync('git', ['--no-optional-locks', ...args], { cwd: root, encoding: 'utf8' })
+  const head = git('rev-parse', 'HEAD')
+  if (head.status !== 0) return ''
+  const isDirty = git('status', '--porcelain', '--', ...SOURCES).stdout !== ''
+  return head.stdout.slice(0, 8) + (isDirty ? '-dirty' : '')
 }
 
 /**

@@ -1,4 +1,5 @@
 import { Command, CommanderError, Help } from 'commander'
+import { formatBuild } from './build.ts'
 import { commandIn, readCommandLine } from './command-line.ts'
 import { write, type CliContext, type Invocation } from './context.ts'
 import { ExitCode, explain, formatFailure } from './failure.ts'
@@ -71,10 +72,10 @@ export function group(heading: string, commands: Commands): Commands {
 }
 
 /** The program with its global options, and without commands. */
-export function newProgram({ stdout, stderr, version }: CliContext): Command {
+export function newProgram({ stdout, stderr, version, buildCommit }: CliContext): Command {
   const program = new Command('balsa')
     .description('A small, trustworthy key-value store replicated by Raft.')
-    .version(version)
+    .version(formatBuild({ version, buildCommit }))
     .commandsGroup('Help:')
     .helpCommand('help [command]', 'show the arguments and options of a command')
     .configureHelp({ showGlobalOptions: true, subcommandTerm, subcommandDescription })

@@ -124,6 +124,7 @@ function samplesOf(name: string, { counts, sumMs }: Durations, labels: Labels): 
 /** The state of a node at the moment of a scrape. */
 export interface Reading {
   readonly version: string
+  readonly buildCommit?: string | undefined
   readonly isReady: boolean
   readonly archive: ArchiveStatus | null
   readonly follow: FollowStatus | null
@@ -181,9 +182,9 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
   {
     name: 'balsa_build_info',
     type: 'gauge',
-    labels: ['version'],
-    help: 'Always 1, labeled with the version of Balsa',
-    read: ({ version }) => [[1, version]],
+    labels: ['version', 'commit'],
+    help: 'Always 1, labeled with the version and commit of Balsa',
+    read: ({ version, buildCommit = '' }) => [[1, version, buildCommit]],
   },
   {
     name: 'balsa_ready',

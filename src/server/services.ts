@@ -46,6 +46,7 @@ export interface ServicesParts extends Pick<ConsoleParts, 'core' | 'controlNode'
   readonly upkeep: Upkeep
   readonly certificates: NodeCertificates
   readonly version: string
+  readonly buildCommit?: string | undefined
   readonly logger: Logger
   /** The address at which clients reach this node. */
   readonly clientAddress: string
@@ -149,6 +150,7 @@ export function addServices(parts: ServicesParts): {
     clusterId,
     clusterName,
     version,
+    buildCommit: parts.buildCommit,
     pid: process.pid,
     clientAddress: parts.clientAddress,
     peerAddress: config.peerAdvertise,

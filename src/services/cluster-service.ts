@@ -32,6 +32,7 @@ export interface NodeDescription {
   readonly clientAddress: string
   readonly peerAddress: string
   readonly version: string
+  readonly buildCommit?: string | undefined
   readonly pid: number
   readonly archive: () => StatusResponse['archive']
   readonly follow: () => StatusResponse['follow']
@@ -142,6 +143,7 @@ function statusOf(
     stateHash: view.stateHash,
     pid,
     version,
+    buildCommit: description.buildCommit ?? '',
     dataDir: resolve(config.dataDir),
     sessions: view.sessions,
     clusterTimeMs: view.clusterTimeMs,

@@ -147,11 +147,11 @@ describe('balsa status', () => {
     await same.run('status')
     assert.doesNotMatch(same.stdout.text, /version/)
     const mixed = fakeWorld(
-      told({ ...led, nodes: led.nodes.with(0, { ...led.nodes[0]!, version: '1.3.0' }) }),
+      told({ ...led, nodes: led.nodes.with(0, { ...led.nodes[0]!, version: '1.3.0', buildCommit: 'c0' }) }),
     )
     await mixed.run('status')
-    assert.match(mixed.stdout.text, /│ n1 .*7001 .*│ 1\.3\.0 .*\n.*\n.*│ n2 .*│ 1\.2\.3 /)
-    assert.match(mixed.stdout.text, /different versions \(1\.3\.0, 1\.2\.3\)\. The feature level is 1/)
+    assert.match(mixed.stdout.text, /│ n1 .*7001 .*│ 1\.3\.0\+c0 .*\n.*\n.*│ n2 .*│ 1\.2\.3 /)
+    assert.match(mixed.stdout.text, /different versions \(1\.3\.0\+c0, 1\.2\.3\)\. The feature level is 1/)
   })
 
   it('exits with 3 where there is no leader, in words and as JSON', async () => {

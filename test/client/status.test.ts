@@ -43,7 +43,7 @@ describe('status', () => {
     const certificates = [{ port: 'clients', expiresAtMs: 9, warning: 'soon' }]
     const levels = { featureLevel: 2, fastWrites, certificates }
     const kept = { compactedRevision: 3, checkpointIndex: 8, disk, cache, ...levels }
-    const self = { pid: 42, version: '0.1.0', dataDir: '/data', stateHash: 'abc', ...kept }
+    const self = { pid: 42, version: '0.1.0', buildCommit: 'c0', dataDir: '/data', stateHash: 'abc', ...kept }
     serving(cluster, 'b:1', 'n2', { role: 'leader', leader: 'n2', ...log, ...self })
     serving(cluster, 'c:1', 'n3', { leader: 'n2' })
     const status = await cluster.client().status()

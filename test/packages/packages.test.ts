@@ -69,7 +69,7 @@ describe('the packages', { skip: SKIP }, () => {
     const fromTarball = async (): Promise<void> => {
       await npm(clone, 'pack')
       await npm(clone, 'run', 'package')
-      await npm(light, 'install', join(clone, 'packages/balsa-client-0.1.0.tgz'))
+      await npm(light, 'install', join(clone, 'packages/balsa-client-0.2.0.tgz'))
     }
     const compilers = ['oldest@npm:typescript@5.4', 'newest@npm:typescript@latest', '@types/node@20']
     cpSync(join(clone, 'test/packages/runners'), runners, { recursive: true })
@@ -99,7 +99,7 @@ describe('the packages', { skip: SKIP }, () => {
   })
 
   it('are the same from a fresh clone, after a build, and from git', async () => {
-    const tarball = 'balsa-0.1.0.tgz'
+    const tarball = 'balsa-0.2.0.tgz'
     const installed = join(both, 'node_modules/balsa')
     await npm(installed, 'pack', '--ignore-scripts', '--pack-destination', both)
     const [fresh, built, cloned] = [clone, join(clone, 'packages'), both].map((each) =>

@@ -221,6 +221,7 @@ const [disk, cache] = [
   { bytes: 1, hits: 2, misses: 3 },
 ]
 const status: cluster.StatusResponse = {
+  buildCommit: '',
   ...{ id: 'n1', clusterId, clusterName: 'balsa', clientAddress: 'n1:7001', peerAddress: 'n1:8001' },
   clusterIdentity: Buffer.alloc(0),
   ...{ role: 'leader', term: 4, leader: 'n1', commitIndex: 5, lastApplied: 6, firstIndex: 7, lastIndex: 8 },

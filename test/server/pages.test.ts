@@ -197,7 +197,7 @@ describe('the pages of a node', () => {
     for (const { name, type } of METRICS) {
       assert.ok(text.includes(`# TYPE ${name} ${type}\n`), `${name} is missing`)
     }
-    assert.equal(samples.get('balsa_build_info{version="1.2.3"}'), 1)
+    assert.equal(samples.get('balsa_build_info{version="1.2.3",commit="1a2b3c4d"}'), 1)
     assert.equal(samples.get('balsa_ready'), 1)
     assert.equal(samples.get('balsa_raft_role{role="leader"}'), 1)
     assert.equal(samples.get('balsa_raft_leader_changes_total'), 1)

@@ -29,7 +29,7 @@ export async function startLiveNode(
   const flags = { id: 'n1', data: temporaryFolder(), warmUp: 'off', ...addresses, ...times, ...settings }
   const { config } = resolveConfig({ flags, env: {} })
   const logger = pino({ level: 'silent', base: { node: flags.id } }, log)
-  const node = await startNode(config, { logger, version: '1.2.3', featureLevel })
+  const node = await startNode(config, { logger, version: '1.2.3', buildCommit: '1a2b3c4d', featureLevel })
   return Object.assign(node, { [Symbol.asyncDispose]: () => node.stop() })
 }
 

@@ -346,6 +346,7 @@ describe('what operators ask', () => {
       revision: uint,
       health: text,
       stateHash: text,
+      buildCommit: text,
       pid: uint,
       version: text,
       dataDir: text,

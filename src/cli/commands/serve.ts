@@ -85,6 +85,7 @@ async function serve(
     const started = context.startNode(config, {
       logger,
       version: context.version,
+      buildCommit: context.buildCommit,
       traces: true,
       join: joining?.cluster,
       controlNode: withParent ? controlIn(env) : undefined,

@@ -9,6 +9,7 @@ import { type Column, columnsOf, healthCell, isNumeric, troubles } from '../node
 import { colours, type Colours, drawTable, UNPAINTED, wrap } from '../terminal.ts'
 import { printTable, withClient } from '../with-client.ts'
 import { followInWords, followStatusOf } from '../follow-status.ts'
+import { formatBuild } from '../build.ts'
 
 /** A node that does not answer within this time counts as unreachable. */
 const LONGEST_WAIT_MS = 2000
@@ -71,7 +72,7 @@ function statusColumns(status: ClusterStatus, width: number): Column[] {
     revision: ({ revision }) => revision,
     address: ({ clientAddress }) => clientAddress || null,
     health: healthCell,
-    version: ({ version }) => version,
+    version: versionOf,
   })
   const only = (titles: readonly string[]) => all.filter(({ title }) => titles.includes(title))
   const shown = ['', 'node', 'role', 'health']
@@ -138,8 +139,12 @@ function strays({ strayEndpoints = [] }: ClusterStatus): string[] {
   )
 }
 
+function versionOf({ version, buildCommit }: NodeStatus): string | null {
+  return version && formatBuild({ version, buildCommit })
+}
+
 function versionsOf({ nodes }: ClusterStatus): string[] {
-  return [...new Set(nodes.flatMap(({ version }) => version ?? []))]
+  return [...new Set(nodes.flatMap((node) => versionOf(node) ?? []))]
 }
 
 /** A line about an upgrade, while the nodes run different versions. */
