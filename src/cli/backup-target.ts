@@ -7,7 +7,8 @@ import type { Writable } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { writeFailure } from '../storage/disk-failure.ts'
 import { PRIVATE_FILE } from '../storage/private-directory.ts'
-import { resolveLink, syncPath } from './files.ts'
+import { syncDirectory } from '../storage/sync.ts'
+import { resolveLink } from './files.ts'
 import { write, type CliContext } from './context.ts'
 import { UsageError } from './failure.ts'
 
@@ -112,7 +113,7 @@ class FileTarget implements BackupTarget {
       await this.#file.close()
       if (this.#force) await rename(this.#partial, this.#path)
       else await nameIt(this.#partial, this.#path)
-      await syncPath(dirname(this.#path))
+      await syncDirectory(dirname(this.#path))
     })
   }
 

@@ -1,15 +1,5 @@
-import { open, readlink, realpath } from 'node:fs/promises'
+import { readlink, realpath } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
-
-/** Makes the content of a file durable, or the list of names in a directory. */
-export async function syncPath(path: string): Promise<void> {
-  const file = await open(path, 'r')
-  try {
-    await file.sync()
-  } finally {
-    await file.close()
-  }
-}
 
 /** Resolves a link to its target, even if the target does not exist. Returns any other name as an absolute path. */
 export async function resolveLink(name: string): Promise<string> {

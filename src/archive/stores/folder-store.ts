@@ -4,6 +4,7 @@ import { mkdir, open, readdir, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join, posix, resolve } from 'node:path'
 import { InvalidArgumentError, PermissionDeniedError, UnavailableError } from '../../errors.ts'
 import { PRIVATE_FILE } from '../../storage/private-directory.ts'
+import { syncDirectory } from '../../storage/sync.ts'
 import { inTurn } from './file-calls.ts'
 import { MissingObjectError, type Content, type ObjectStore, type StoredObject } from './object-store.ts'
 
@@ -129,14 +130,11 @@ async function makeFolder(path: string): Promise<void> {
 }
 
 async function syncFolder(path: string): Promise<void> {
-  const folder = await open(path, 'r')
   try {
-    await folder.sync()
+    await syncDirectory(path)
   } catch (error) {
     // Some network shares cannot sync a folder.
     if (!hasCode(error, 'EINVAL', 'ENOTSUP', 'EPERM')) throw error
-  } finally {
-    await folder.close()
   }
 }
 

@@ -39,7 +39,7 @@ import { decompressed } from '../decompression.ts'
 import { parseDirectory, parseRevision, wholeNumber } from '../option-values.ts'
 import { describeSnapshot, recognize } from '../etcd-snapshot-file.ts'
 import { UsageError } from '../failure.ts'
-import { resolveLink, syncPath } from '../files.ts'
+import { resolveLink } from '../files.ts'
 import { globalOptions } from '../global-options.ts'
 import {
   allowIncompleteOption,
@@ -51,6 +51,7 @@ import { type Progress, showProgress } from '../progress.ts'
 import { interruptible } from '../signals.ts'
 import { readText } from '../text-input.ts'
 import { countsAsData, makePrivateDirectory } from '../../storage/private-directory.ts'
+import { syncDirectory, syncFile } from '../../storage/sync.ts'
 
 interface RestoreFlags extends MomentFlags, IncompleteFlag {
   readonly moment?: string
@@ -414,9 +415,9 @@ async function planLocal(flags: RestoreFlags, self: readonly string[]): Promise<
     async finish(clusterName) {
       const layout = layoutCluster({ ...place, clusterName })
       writeClusterFile(dir, { clusterName, nodes: layout.map((node) => fileEntry(node, null)) })
-      await syncPath(join(dir, 'cluster.json'))
-      await syncPath(dir)
-      await syncPath(dirname(dir))
+      await syncFile(join(dir, 'cluster.json'))
+      await syncDirectory(dir)
+      await syncDirectory(dirname(dir))
     },
     abandon() {
       for (const node of nodes) removeEmpty(node.directory)

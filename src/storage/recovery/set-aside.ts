@@ -5,7 +5,7 @@ import { WrongDirectoryError } from '../../errors.ts'
 import { LOG } from '../data-directory.ts'
 import { giveTo, isNodeDirectory, otherOwnerOf } from '../directory-owner.ts'
 import { IDENTITY_FILE } from '../identity.ts'
-import { syncDirectory } from '../node-disk.ts'
+import { syncDirectory } from '../sync.ts'
 import { countsAsData, SET_ASIDE } from '../private-directory.ts'
 
 /** The ways in which renaming fails for a mount point, or in a parent directory that is not ours. */
