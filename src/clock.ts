@@ -14,7 +14,7 @@ export interface Timer {
 export interface Clock {
   /** Milliseconds since some fixed moment. Never goes back. */
   now(): number
-  /** Calls `run` once, `milliseconds` from now. */
+  /** Calls `run` once, `milliseconds` from now. A negative delay counts as 0. */
   after(milliseconds: number, run: () => void): Timer
   /** Calls `run` at the end of this turn of the event loop, when everything that has already arrived is handled. */
   soon(run: () => void): void
@@ -27,12 +27,20 @@ export function systemClock(options: { keepAlive?: boolean } = {}): Clock {
   return {
     now: () => performance.now(),
     after(milliseconds, run) {
-      const timer = setTimeout(run, milliseconds)
+      const timer = setTimeout(run, timerDelay(milliseconds))
       if (!options.keepAlive) timer.unref()
       return { cancel: () => clearTimeout(timer) }
     },
     soon: (run) => void setImmediate(run),
   }
+}
+
+/** The maximum delay of a timer, in milliseconds: almost 25 days. */
+const MAX_DELAY_MS = 2 ** 31 - 1
+
+/** Limits a computed delay to the range of `setTimeout`, which otherwise prints a warning and fires immediately. */
+export function timerDelay(milliseconds: number): number {
+  return milliseconds > 0 ? Math.min(milliseconds, MAX_DELAY_MS) : 0
 }
 
 /** Like the global function, which Jest's fake timers replace and no module of Node exports. */

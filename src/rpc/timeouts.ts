@@ -1,3 +1,5 @@
+import { timerDelay } from '../clock.ts'
+
 /** The units of `grpc-timeout`, in milliseconds. */
 const UNITS: Readonly<Record<string, number>> = Object.freeze({
   H: 3_600_000,
@@ -10,9 +12,6 @@ const UNITS: Readonly<Record<string, number>> = Object.freeze({
 
 /** A `grpc-timeout` has eight digits at most. */
 const LARGEST_COUNT = 99_999_999
-
-/** The largest delay of a timer, in milliseconds. */
-const FOREVER_MS = 2 ** 31 - 1
 
 /** Decodes a `grpc-timeout` to milliseconds. Returns undefined if it is malformed. */
 export function millisecondsOf(timeout: string): number | undefined {
@@ -29,7 +28,7 @@ export function timeoutOf(milliseconds: number): string {
   return `${LARGEST_COUNT}H`
 }
 
-/** Starts a timer for a deadline. Delays that are too large for a timer are shortened to its largest. */
+/** Starts a timer for a deadline. It may have passed, or be too far away for a timer. */
 export function startTimer(milliseconds: number, run: () => void): NodeJS.Timeout {
-  return setTimeout(run, Math.min(milliseconds, FOREVER_MS))
+  return setTimeout(run, timerDelay(milliseconds))
 }

@@ -1,0 +1,20 @@
+import assert from 'node:assert/strict'
+import { syncBuiltinESMExports } from 'node:module'
+import { it } from 'node:test'
+import timers from 'node:timers'
+import { systemClock } from '../src/clock.ts'
+import { startTimer } from '../src/rpc/timeouts.ts'
+
+it('timers get only delays that Node.js accepts without a warning', (t) => {
+  const spies = [t.mock.method(timers, 'setTimeout'), t.mock.method(globalThis, 'setTimeout')]
+  syncBuiltinESMExports()
+  const never = () => assert.fail('the timer was canceled')
+  for (const delay of [-5, NaN, 7, 2 ** 31]) {
+    systemClock().after(delay, never).cancel()
+    clearTimeout(startTimer(delay, never))
+  }
+  const delays = spies.map(({ mock }) => mock.calls.map((call) => call.arguments[1]))
+  t.mock.restoreAll()
+  syncBuiltinESMExports()
+  for (const each of delays) assert.deepEqual(each, [0, 0, 7, 2 ** 31 - 1])
+})
