@@ -71,12 +71,13 @@ function formatMicros(micros: number): string {
 }
 
 /** A node's health in a word or two. */
-export type Condition = 'serving' | 'unreachable' | 'no leader' | 'disk low' | 'alarm'
+export type Condition = 'serving' | 'connected' | 'unreachable' | 'no leader' | 'disk low' | 'alarm'
 
 /** Shortens the sentence in which a node tells its health. */
 export function conditionOf({ reachable, health }: { reachable: boolean; health: string }): Condition {
   if (!reachable) return 'unreachable'
   if (health === 'serving') return health
+  if (health.startsWith('connected')) return 'connected'
   if (health.startsWith('no leader')) return 'no leader'
   return health.startsWith('low on disk') ? 'disk low' : 'alarm'
 }
@@ -139,4 +140,160 @@ export function summaryOf(cluster: {
   const count = `${reachable} of ${nodes.length} nodes answer`
   if (leader) return `${leader} leads in term ${term}; ${count}.`
   return `There is no leader; ${count}. A majority of the nodes must run and reach each other.`
+}
+
+/** Something that needs an operator's attention. */
+export interface Problem {
+  readonly kind: Exclude<Condition, 'serving'> | 'certificate' | 'stray endpoint' | 'archive' | 'standby'
+  /** The id of the affected node. Absent for a problem of the whole cluster, or if the id is unknown. */
+  readonly node?: string
+  readonly message: string
+}
+
+/** The parts of a cluster's status that show its problems. */
+interface ClusterHealth<Archive = ArchiveProgress, Follow = FollowProgress> {
+  readonly leader: string | null
+  readonly nodes: readonly {
+    readonly id: string
+    readonly reachable: boolean
+    readonly health: string
+    readonly certificates?: readonly { readonly warning: string }[] | null
+    readonly archive?: Archive | null
+    readonly follow?: Follow | null
+  }[]
+  readonly strayEndpoints?: readonly Readonly<Record<'endpoint' | 'nodeId' | 'clusterName', string>>[]
+}
+
+/**
+ * Lists what is wrong with a cluster, for `balsa status`, `balsa top` and the console. The metrics behind the alerts use the
+ * same conditions. A new kind of problem needs an alert in deploy/monitoring, which a test checks.
+ */
+export function problemsOf(cluster: ClusterHealth): Problem[] {
+  const problems: Problem[] = []
+  for (const node of cluster.nodes) {
+    const kind = conditionOf(node)
+    if (kind !== 'serving') problems.push({ kind, ...(node.id && { node: node.id }), message: node.health })
+  }
+  for (const { id, certificates } of cluster.nodes) {
+    for (const { warning } of certificates ?? [])
+      if (warning !== '') problems.push({ kind: 'certificate', node: id, message: `${warning}.` })
+  }
+  for (const { endpoint, nodeId, clusterName } of cluster.strayEndpoints ?? []) {
+    const message = `${endpoint} leads to another cluster (${nodeId} of "${clusterName}"): correct the endpoints.`
+    problems.push({ kind: 'stray endpoint', message })
+  }
+  const archive = archiveOf(cluster)
+  if (archive && isArchiveFailing(archive))
+    problems.push({ kind: 'archive', message: archiveInWords(archive) })
+  const follow = followStatusOf(cluster)
+  if (follow && (isStandbyFailing(follow) || isStandbyLate(follow)))
+    problems.push({ kind: 'standby', message: followInWords(follow) })
+  return problems
+}
+
+/** A part of `ArchiveStatus`, which documents the fields. */
+interface ArchiveProgress {
+  readonly location: string
+  readonly lagMs: number
+  readonly revision: number
+  readonly behindMs: number
+  readonly baseAtMs: number
+  readonly error: string
+  readonly warning: string
+}
+
+/** The state of the archive as the leader sees it; undefined if there is no archive. */
+export function archiveOf<Archive extends ArchiveProgress>({
+  leader,
+  nodes,
+}: ClusterHealth<Archive>): Archive | undefined {
+  const leading = nodes.find(({ id, reachable }) => id === leader && reachable)
+  if (leading !== undefined) return leading.archive ?? undefined
+  const known = nodes.find(({ archive }) => archive)?.archive
+  return known ? { ...known, error: 'there is no leader' } : undefined
+}
+
+/** True if the archive cannot be written, or is further behind than it should be. */
+export function isArchiveFailing({ error, behindMs, lagMs }: ArchiveProgress): boolean {
+  return error !== '' || behindMs > lagMs
+}
+
+/** The progress of the archive, in a sentence or two. */
+export function archiveInWords({
+  location,
+  revision,
+  behindMs,
+  baseAtMs,
+  error,
+  warning,
+}: ArchiveProgress): string {
+  const lag = behindMs === 0 ? 'up to date' : `${formatDuration(behindMs)} behind`
+  const progress = baseAtMs === 0 ? 'is starting' : `is ${lag}, at revision ${revision}`
+  const state =
+    error === '' ? progress : `cannot be written${behindMs === 0 ? '' : `, and is ${lag}`}: ${error}`
+  return `The archive in ${location} ${state.replace(/\.$/, '')}.${warning && ` ${warning}`}`
+}
+
+const UNITS = Object.freeze([
+  ['d', 86_400_000],
+  ['h', 3_600_000],
+  ['m', 60_000],
+  ['s', 1000],
+] as const)
+
+/** A duration as the options take it, such as `1.5h`. */
+export function formatDuration(ms: number): string {
+  const [unit, size] = UNITS.find(([, each]) => ms >= each) ?? ['ms', 1]
+  return `${Number((ms / size).toFixed(1))}${unit}`
+}
+
+/** A part of `FollowStatus`, which documents the fields. */
+interface FollowProgress {
+  readonly source: string
+  readonly prefix: string
+  readonly copying: boolean
+  readonly revision: number
+  readonly sourceRevision: number
+  readonly lagMs: number
+  readonly error: string
+  readonly stopped?: boolean
+}
+
+/** The progress of a standby as its leader reports it; undefined if the cluster is not a standby, or has no leader. */
+export function followStatusOf<Follow>({
+  leader,
+  nodes,
+}: ClusterHealth<unknown, Follow>): Follow | undefined {
+  return nodes.find(({ id }) => id === leader)?.follow ?? undefined
+}
+
+/** True if a standby is stalled or stopped. */
+export function isStandbyFailing({ error }: FollowProgress): boolean {
+  return error !== ''
+}
+
+/** The threshold of the alert BalsaStandbyBehind, in milliseconds. */
+export const MAX_STANDBY_LAG_MS = 60_000
+
+/** True if a standby is further behind than it should be. */
+export function isStandbyLate({ lagMs }: FollowProgress): boolean {
+  return lagMs > MAX_STANDBY_LAG_MS
+}
+
+/** Says what a standby follows, and how far behind it is. */
+export function followInWords({
+  source,
+  prefix,
+  copying,
+  revision,
+  sourceRevision,
+  lagMs,
+  error,
+  stopped,
+}: FollowProgress): string {
+  const what = prefix === '' ? source : `${JSON.stringify(prefix)} of ${source}`
+  const lag =
+    sourceRevision === 0 ? 'no news from there yet' : `at most ${(lagMs / 1000).toFixed(1)} s behind`
+  const progress = copying ? 'the copy is incomplete' : `revision ${revision}, ${lag}`
+  return `Read-only, following ${what}: ${progress}.${error && ` ${stopped ? 'Stopped' : 'Stalled'}: ${error}`}`
 }

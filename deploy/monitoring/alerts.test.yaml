@@ -99,6 +99,21 @@ tests:
               summary: n1 reports damaged data or a nearly full disk
               description: Run `balsa status` to see which, and follow docs/recovery.md.
 
+  - name: a nearly full disk is too slow for some scrapes
+    interval: 1m
+    input_series:
+      - series: balsa_disk_low{job="balsa",instance="n1"}
+        values: 1 stale _x6 0
+    alert_rule_test:
+      - alertname: BalsaNeedsAnOperator
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: balsa, instance: n1 }
+            exp_annotations:
+              summary: n1 reports damaged data or a nearly full disk
+              description: Run `balsa status` to see which, and follow docs/recovery.md.
+      - { alertname: BalsaNeedsAnOperator, eval_time: 8m, exp_alerts: [] }
+
   - name: a write never ends
     interval: 1m
     input_series:
@@ -240,6 +255,24 @@ tests:
             exp_annotations:
               summary: The archive of balsa is off
               description: It was stopped, or the cluster was restored. Run `balsa archive start`.
+
+  - name: a standby stops, under changing leaders that do not know its lag
+    interval: 1m
+    input_series:
+      - series: balsa_follow_failing{job="balsa",instance="n1"}
+        values: 0 1x6 stale
+      - series: balsa_follow_failing{job="balsa",instance="n2"}
+        values: _x8 1x10 stale
+    alert_rule_test:
+      - { alertname: BalsaStandbyFailing, eval_time: 9m, exp_alerts: [] }
+      - alertname: BalsaStandbyFailing
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: balsa }
+            exp_annotations:
+              summary: The standby balsa is stalled or stopped
+              description: It receives no changes from its source. `balsa follow` says why.
+      - { alertname: BalsaStandbyFailing, eval_time: 22m, exp_alerts: [] }
 
   - name: a standby loses its source
     interval: 1m

@@ -18,8 +18,9 @@ groups:
           summary: '{{ $labels.instance }} is down or not ready'
           description: Its page /readyz, or the end of its log, says why.
 
+      # A scrape omits the disk metrics if the disk is slow. That must not resolve the alert.
       - alert: BalsaNeedsAnOperator
-        expr: balsa_alarm == 1 or balsa_disk_low == 1
+        expr: balsa_alarm == 1 or last_over_time(balsa_disk_low[10m]) == 1
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }} reports damaged data or a nearly full disk'
@@ -94,6 +95,14 @@ groups:
         annotations:
           summary: 'The archive of {{ $labels.job }} is off'
           description: It was stopped, or the cluster was restored. Run `balsa archive start`.
+
+      - alert: BalsaStandbyFailing
+        expr: max by (job) (max_over_time(balsa_follow_failing[2m])) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The standby {{ $labels.job }} is stalled or stopped'
+          description: It receives no changes from its source. `balsa follow` says why.
 
       - alert: BalsaStandbyBehind
         expr: max by (job) (balsa_follow_lag_seconds) > 60

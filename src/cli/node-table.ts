@@ -1,5 +1,5 @@
 import type { ClusterStatus, NodeStatus } from '../client/status.ts'
-import { conditionOf } from '../overview.ts'
+import { conditionOf, problemsOf } from '../overview.ts'
 import type { Cell } from './terminal.ts'
 
 /** A column of a table, with a cell for each node. */
@@ -32,9 +32,7 @@ export function healthCell(node: NodeStatus): Cell {
   return { text: conditionOf(node), colour: node.health === 'serving' ? 'good' : 'bad' }
 }
 
-/** Says of each node that does not serve why not. */
-export function troubles({ nodes }: ClusterStatus): string[] {
-  return nodes
-    .filter(({ health }) => health !== 'serving')
-    .map(({ id, health }) => (id === '' ? health : `${id}: ${health}`))
+/** A line for each problem of the cluster. */
+export function problemLines(status: ClusterStatus): string[] {
+  return problemsOf(status).map(({ node, message }) => (node ? `${node}: ${message}` : message))
 }

@@ -1,7 +1,7 @@
 import { monitorEventLoopDelay, performance } from 'node:perf_hooks'
-import { Counter, Gauge, Registry, type Metric } from 'prom-client'
+import { Registry, type Metric } from 'prom-client'
 import { DURATION_BOUNDS_MS, type Durations } from '../clock.ts'
-import { lagBehind } from '../overview.ts'
+import { isArchiveFailing, isStandbyFailing, isStandbyLate, lagBehind } from '../overview.ts'
 import type { DiskStatus } from '../replica/health/disk-space.ts'
 import type { Replica, ReplicaView } from '../replica/replica.ts'
 import { METHODS, TIMED_EVERY } from '../replica/request-meter.ts'
@@ -27,10 +27,7 @@ export class NodeMetrics {
 
   constructor(read: ReadNode) {
     this.#read = read
-    for (const metric of METRICS) {
-      if (metric.type === 'histogram') this.#addHistogram(metric)
-      else this.#addNumber(metric)
-    }
+    for (const metric of METRICS) this.#register(metric)
     this.#eventLoop.enable()
   }
 
@@ -46,45 +43,19 @@ export class NodeMetrics {
     this.#eventLoop.disable()
   }
 
-  #addNumber({ name, help, labels = [], type, read }: NumberMetric): void {
-    const values = (): readonly (readonly [number, ...(readonly string[])])[] => {
-      const found = read(this.#reading!)
-      if (found === undefined) return []
-      return typeof found === 'number' ? [[found]] : found
-    }
-    const described = { name, help, labelNames: labels, registers: [this.#registry] }
-    if (type === 'gauge') {
-      new Gauge({
-        ...described,
-        collect() {
-          this.reset()
-          for (const [value, ...ofLabels] of values()) this.set(labelled(labels, ofLabels), value)
-        },
-      })
-    } else {
-      new Counter({
-        ...described,
-        collect() {
-          this.reset()
-          for (const [value, ...ofLabels] of values()) this.inc(labelled(labels, ofLabels), value)
-        },
-      })
-    }
-  }
-
-  /** The histograms of prom-client do their own counting, and cannot be given counts. The registry only calls `get`. */
-  #addHistogram({ name, help, labels = [], type, read }: HistogramMetric): void {
-    const get = (): Promise<object> => {
-      const values = read(this.#reading!).flatMap(([durations, ...ofLabels]) =>
-        samplesOf(name, durations, labelled(labels, ofLabels)),
-      )
-      return Promise.resolve({ name, help, type, values })
-    }
+  /**
+   * The metric classes of prom-client do not fit: a gauge without a value reports 0, and a histogram cannot be given counts.
+   * The registry only calls `get`.
+   */
+  #register(metric: NumberMetric | HistogramMetric): void {
+    const { name, help, type } = metric
+    const get = () => Promise.resolve({ name, help, type, values: valuesOf(metric, this.#reading!) })
     this.#registry.registerMetric({ name, help, type, get } as unknown as Metric)
   }
 
-  #eventLoopDelay(): EventLoopDelay {
+  #eventLoopDelay(): EventLoopDelay | undefined {
     const delay = this.#eventLoop
+    if (delay.count === 0) return undefined
     // A delay is measured from one timer to the next, so it includes the interval.
     const seconds = (nanoseconds: number): number => Math.max(0, nanoseconds / 1e9 - MEASURE_MS / 1000)
     const found = {
@@ -97,8 +68,22 @@ export class NodeMetrics {
   }
 }
 
+/** The samples of a metric; none if its value is unknown. */
+function valuesOf(metric: NumberMetric | HistogramMetric, reading: Reading): object[] {
+  const { name, labels = [] } = metric
+  if (metric.type === 'histogram')
+    return metric
+      .read(reading)
+      .flatMap(([durations, ...ofLabels]) => samplesOf(name, durations, labelled(labels, ofLabels)))
+  const found = metric.read(reading) ?? []
+  if (typeof found === 'number') return [{ value: found, labels: {} }]
+  return found.map(([value, ...ofLabels]) => ({ value, labels: labelled(labels, ofLabels) }))
+}
+
 /** Reads the progress of the archive, which only the leader knows. */
-function ofArchive(read: (archive: ArchiveStatus) => number): (reading: Reading) => number | undefined {
+function ofArchive(
+  read: (archive: ArchiveStatus) => number | undefined,
+): (reading: Reading) => number | undefined {
   return ({ archive, view }) => (archive !== null && view.role === 'leader' ? read(archive) : undefined)
 }
 
@@ -136,7 +121,8 @@ export interface Reading {
   /** Damage, or a difference between the nodes, in words; undefined if there is none. */
   readonly alarm: string | undefined
   readonly connections: Readonly<Record<'clients' | 'nodes', Pick<OpenConnections, 'count' | 'refused'>>>
-  readonly eventLoopDelay: EventLoopDelay
+  /** Undefined if nothing was measured since the last reading. */
+  readonly eventLoopDelay: EventLoopDelay | undefined
   readonly memory: NodeJS.MemoryUsage
   readonly certificates: readonly CertificateStatus[]
 }
@@ -447,51 +433,58 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     name: 'balsa_archive_failing',
     type: 'gauge',
     help: '1 if the archive is failing or late (leader only)',
-    read: ofArchive(({ error, behindMs, lagMs }) => Number(error !== '' || behindMs > lagMs)),
+    read: ofArchive((archive) => Number(isArchiveFailing(archive))),
   },
   {
     name: 'balsa_archive_lag_seconds',
     type: 'gauge',
     help: 'Age of the oldest unarchived change (leader only)',
-    read: ofArchive(({ behindMs }) => behindMs * SECONDS_IN_MS),
+    // A leader that has not read the archive yet knows only the age of its own changes.
+    read: ofArchive(({ baseAtMs, behindMs }) =>
+      baseAtMs === 0 && behindMs === 0 ? undefined : behindMs * SECONDS_IN_MS,
+    ),
   },
   {
     name: 'balsa_archive_revision',
     type: 'gauge',
     help: 'Latest archived revision (leader only)',
-    read: ofArchive(({ revision }) => revision),
+    read: ofArchive(({ baseAtMs, revision }) => (baseAtMs === 0 ? undefined : revision)),
   },
   // ---- a standby ----
   {
     name: 'balsa_follow_failing',
     type: 'gauge',
     help: '1 if a standby cannot follow its source (leader only)',
-    read: ({ follow }) => (follow ? Number(follow.error !== '') : undefined),
+    read: ({ follow }) => (follow ? Number(isStandbyFailing(follow)) : undefined),
   },
   {
     name: 'balsa_follow_lag_seconds',
     type: 'gauge',
     help: 'Upper bound on the lag of a standby (leader only)',
-    read: ({ follow }) => (follow ? follow.lagMs * SECONDS_IN_MS : undefined),
+    // Until the source responds, the lag counts from the election. That says nothing, unless it is already too long.
+    read: ({ follow }) =>
+      follow && (follow.sourceRevision > 0 || isStandbyLate(follow))
+        ? follow.lagMs * SECONDS_IN_MS
+        : undefined,
   },
   // ---- the process, with the usual names of Node.js programs ----
   {
     name: 'nodejs_eventloop_lag_p50_seconds',
     type: 'gauge',
     help: 'Median event loop delay since the last scrape',
-    read: ({ eventLoopDelay }) => eventLoopDelay.median,
+    read: ({ eventLoopDelay }) => eventLoopDelay?.median,
   },
   {
     name: 'nodejs_eventloop_lag_p99_seconds',
     type: 'gauge',
     help: '99th percentile event loop delay since the last scrape',
-    read: ({ eventLoopDelay }) => eventLoopDelay.p99,
+    read: ({ eventLoopDelay }) => eventLoopDelay?.p99,
   },
   {
     name: 'nodejs_eventloop_lag_max_seconds',
     type: 'gauge',
     help: 'Maximum event loop delay since the last scrape',
-    read: ({ eventLoopDelay }) => eventLoopDelay.longest,
+    read: ({ eventLoopDelay }) => eventLoopDelay?.longest,
   },
   {
     name: 'nodejs_heap_size_used_bytes',

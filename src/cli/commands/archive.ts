@@ -2,8 +2,7 @@ import { resolve } from 'node:path'
 import type { Command } from 'commander'
 import { type ArchiveStatus, setArchive } from '../../client/operator-call.ts'
 import { UnavailableError } from '../../errors.ts'
-import { summaryOf } from '../../overview.ts'
-import { archiveInWords, archiveOf, isFailing, formatDuration } from '../archive-status.ts'
+import { archiveInWords, archiveOf, formatDuration, isArchiveFailing, summaryOf } from '../../overview.ts'
 import type { Invocation } from '../context.ts'
 import { ExitCode, UsageError } from '../failure.ts'
 import { durationOption } from '../option-values.ts'
@@ -68,7 +67,7 @@ function addStatus(group: Command, invocation: Invocation): void {
         ? `${archiveInWords(archive)}\n${rulesInWords(archive)}`
         : 'No archive is on. Start one with `balsa archive start TARGET`.'
       await printResult(call, { archive: archive ?? null }, words)
-      return archive === undefined || isFailing(archive) ? ExitCode.Unavailable : ExitCode.Ok
+      return archive === undefined || isArchiveFailing(archive) ? ExitCode.Unavailable : ExitCode.Ok
     })
   })
 }

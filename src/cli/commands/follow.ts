@@ -1,11 +1,10 @@
 import type { Command } from 'commander'
 import { askFollow } from '../../client/operator-call.ts'
 import { UnavailableError } from '../../errors.ts'
-import { summaryOf } from '../../overview.ts'
+import { followInWords, followStatusOf, summaryOf } from '../../overview.ts'
 import type { Invocation } from '../context.ts'
 import { escapeField } from '../escape.ts'
 import { ExitCode, UsageError } from '../failure.ts'
-import { followInWords, followStatusOf } from '../follow-status.ts'
 import { type Call, printResult, withClient } from '../with-client.ts'
 
 /** The default time-out, in milliseconds: longer than the leader waits for a silent source, so that its error arrives. */

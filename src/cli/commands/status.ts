@@ -1,14 +1,21 @@
 import type { Command } from 'commander'
 import type { ClusterStatus, NodeStatus } from '../../client/status.ts'
-import { conditionOf, CURES, formatBytes, summaryOf } from '../../overview.ts'
+import {
+  archiveInWords,
+  archiveOf,
+  conditionOf,
+  CURES,
+  followInWords,
+  followStatusOf,
+  formatBytes,
+  summaryOf,
+} from '../../overview.ts'
 import { accessAdvice } from '../access-advice.ts'
-import { archiveInWords, archiveOf, isFailing } from '../archive-status.ts'
 import type { Invocation } from '../context.ts'
 import { ENDPOINTS_ADVICE, ExitCode } from '../failure.ts'
-import { type Column, columnsOf, healthCell, isNumeric, troubles } from '../node-table.ts'
+import { type Column, columnsOf, healthCell, isNumeric, problemLines } from '../node-table.ts'
 import { colours, type Colours, drawTable, UNPAINTED, wrap } from '../terminal.ts'
 import { printTable, withClient } from '../with-client.ts'
-import { followInWords, followStatusOf } from '../follow-status.ts'
 import { formatBuild } from '../build.ts'
 
 /** A node that does not answer within this time counts as unreachable. */
@@ -33,14 +40,15 @@ export function addStatus(program: Command, invocation: Invocation): void {
       const tables = disk ? split(diskColumns(status), width) : [statusColumns(status, width)]
       const lines = (notes: readonly string[], colour: keyof Colours) =>
         notes.flatMap((note) => wrap(paint.plain(note), width)).map((line) => paint[colour](line))
-      const archive = archiveOf(status)
-      const follow = followStatusOf(status)
+      const problems = problemLines(status)
       const words = [
         ...tables.map((columns) => tableOf(columns, paint)),
-        ...lines([...troubles(status), ...expiring(status), ...strays(status)], 'bad'),
+        ...lines(problems, 'bad'),
         ...lines([...cures(status), ...upgrade(status), ...fastWrites(status)], 'plain'),
-        ...(archive ? lines([archiveInWords(archive)], isFailing(archive) ? 'bad' : 'plain') : []),
-        ...(follow ? lines([followInWords(follow)], follow.error ? 'bad' : 'plain') : []),
+        ...lines(
+          progress(status).filter((line) => !problems.includes(line)),
+          'plain',
+        ),
         ...lines([summaryOf(status)], status.leader ? 'plain' : 'bad'),
       ]
       await printTable(call, status, words.join('\n'))
@@ -124,19 +132,11 @@ function cures({ nodes }: ClusterStatus): Set<string> {
   return new Set(nodes.flatMap((node) => cureOf(node) ?? []))
 }
 
-/** A line for each certificate that expires soon. */
-function expiring({ nodes }: ClusterStatus): string[] {
-  return nodes.flatMap(({ id, certificates }) =>
-    (certificates ?? []).filter(({ warning }) => warning !== '').map(({ warning }) => `${id}: ${warning}.`),
-  )
-}
-
-/** A line for each endpoint that leads to another cluster. */
-function strays({ strayEndpoints = [] }: ClusterStatus): string[] {
-  return strayEndpoints.map(
-    ({ endpoint, nodeId, clusterName }) =>
-      `${endpoint} leads to another cluster (${nodeId} of "${clusterName}"): correct the endpoints.`,
-  )
+/** A line each for the archive and the standby, if there are any. */
+function progress(status: ClusterStatus): string[] {
+  const archive = archiveOf(status)
+  const follow = followStatusOf(status)
+  return [...(archive ? [archiveInWords(archive)] : []), ...(follow ? [followInWords(follow)] : [])]
 }
 
 function versionOf({ version, buildCommit }: NodeStatus): string | null {

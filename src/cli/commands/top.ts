@@ -4,7 +4,7 @@ import type { ClusterStatus, NodeStatus } from '../../client/status.ts'
 import { type Figure, figureOf, formatBytes, formatFigure, summaryOf } from '../../overview.ts'
 import { type CliContext, draw, type Invocation, print } from '../context.ts'
 import { ExitCode } from '../failure.ts'
-import { type Column, columnsOf, healthCell, isNumeric, troubles } from '../node-table.ts'
+import { type Column, columnsOf, healthCell, isNumeric, problemLines } from '../node-table.ts'
 import { stopSignal } from '../signals.ts'
 import { type Cell, colours, type Colours, wrap } from '../terminal.ts'
 import { type Call, withClient } from '../with-client.ts'
@@ -109,7 +109,7 @@ function overview(status: ClusterStatus, width: number, paint: Colours): string[
     ...lines(summaryOf(status), status.leader ? 'strong' : 'bad'),
     '',
     ...rowsOf(fitting(columns(status), width), paint),
-    ...troubles(status).flatMap((note) => lines(note, 'bad')),
+    ...problemLines(status).flatMap((note) => lines(note, 'bad')),
   ]
 }
 

@@ -1,4 +1,4 @@
-import { ACTIVITY_KEPT_MS, type NodeActivity } from '../../overview.ts'
+import { ACTIVITY_KEPT_MS, type NodeActivity, type Problem } from '../../overview.ts'
 
 /** The request of the page Cluster. */
 export interface ClusterRequest {
@@ -14,6 +14,7 @@ export interface ClusterOverview {
   readonly term: number
   /** Sorted by id. */
   readonly nodes: readonly NodeOverview[]
+  readonly problems: readonly Problem[]
 }
 
 /** A member of the cluster. The fields mean the same as in `balsa status`. */
@@ -37,7 +38,6 @@ export interface NodeDetails {
   readonly lastApplied: number
   readonly revision: number
   readonly disk: Readonly<Record<'logBytes' | 'stateBytes' | 'freeBytes' | 'totalBytes', number>> | null
-  readonly warnings: readonly string[]
 }
 
 /** A second of activity at a time of the receiver's clock. Messages carry only ages, because clocks differ. */

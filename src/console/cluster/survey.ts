@@ -1,5 +1,5 @@
 import { atMost, type Clock } from '../../clock.ts'
-import { ACTIVITY_KEPT_MS, lagOf, leaderOf } from '../../overview.ts'
+import { ACTIVITY_KEPT_MS, lagOf, leaderOf, problemsOf } from '../../overview.ts'
 import { status as grpcStatus } from '../../rpc/status.ts'
 import type { PeerStatus, StatusRequest, StatusResponse } from '../../wire/cluster.ts'
 import {
@@ -88,7 +88,9 @@ export class ClusterSurvey {
           .map(({ at, ...rest }) => ({ ...rest, ageMs: Math.round(now - at) })),
       }
     })
-    return { self, leader, term, nodes: nodes.sort((one, other) => (one.id < other.id ? -1 : 1)) }
+    nodes.sort((one, other) => (one.id < other.id ? -1 : 1))
+    const problems = problemsOf({ leader, nodes: nodes.map((node) => ({ ...answerOf(node.id), ...node })) })
+    return { self, leader, term, nodes, problems }
   }
 
   async #askAll(members: readonly Peer[]): Promise<void> {
@@ -133,20 +135,6 @@ function silenceOf(
   return { reachable: true, health: `connected, but ${why}` }
 }
 
-function detailsOf({
-  role,
-  version,
-  lastApplied,
-  revision,
-  disk,
-  certificates,
-}: StatusResponse): NodeDetails {
-  return {
-    role,
-    version,
-    lastApplied,
-    revision,
-    disk,
-    warnings: certificates.flatMap(({ warning }) => warning || []),
-  }
+function detailsOf({ role, version, lastApplied, revision, disk }: StatusResponse): NodeDetails {
+  return { role, version, lastApplied, revision, disk }
 }

@@ -39,13 +39,20 @@ export function ClusterPage() {
 
 function Summary({ seen }: { readonly seen: Seen }) {
   const leader = seen.nodes.find(({ id, reachable }) => id === seen.leader && reachable)
-  const tone = seen.nodes.every(({ health }) => health === 'serving') ? 'good' : 'warn'
+  const tone = seen.problems.length === 0 ? 'good' : 'warn'
+  // The problems of a node are on its card.
+  const problems = seen.problems.filter(({ node }) => node === undefined)
   return (
-    <p class={`notice ${leader ? tone : 'bad'}`} role="status">
-      {seen.leader && !leader
-        ? `${seen.leader}, the leader of term ${seen.term}, does not answer.`
-        : summaryOf(seen)}
-    </p>
+    <div role="status">
+      <p class={`notice ${leader ? tone : 'bad'}`}>
+        {seen.leader && !leader
+          ? `${seen.leader}, the leader of term ${seen.term}, does not answer.`
+          : summaryOf(seen)}
+      </p>
+      {problems.map(({ message }) => (
+        <p class="notice bad">{message}</p>
+      ))}
+    </div>
   )
 }
 
@@ -72,9 +79,10 @@ function NodeCard({
   readonly index: number
   readonly seen: Seen
 }) {
-  const { id, details, lag, health } = node
-  const condition = node.reachable && !details ? undefined : conditionOf(node)
-  const tone = condition === 'serving' ? 'good' : condition ? 'bad' : 'warn'
+  const { id, details, lag } = node
+  const condition = conditionOf(node)
+  const tone = condition === 'serving' ? 'good' : condition === 'connected' ? 'warn' : 'bad'
+  const problems = seen.problems.filter((problem) => problem.node === id)
   const leads = id === seen.leader && node.reachable
   const role = leads ? 'leader' : node.isLearner ? 'learner' : details?.role.replace('preC', 'pre-c')
   const figure = (name: Figure) => formatFigure(name, figureOf(seen.samples.get(id)?.at(-1), name))
@@ -91,22 +99,21 @@ function NodeCard({
       Version: details.version,
     }),
   }
-  const cure = condition && CURES[condition]
+  const cure = CURES[condition]
   return (
     <section class={`card cluster-node ${tone} ${leads ? 'leads' : ''}`} aria-label={`Node ${id}`}>
       <header>
         <Swatch index={index} />
         <h2>{id}</h2>
         {role && <span class={leads ? 'badge accent' : 'badge'}>{role}</span>}
-        <span class={`badge ${tone}`}>{condition ?? 'connected'}</span>
+        <span class={`badge ${tone}`}>{condition}</span>
       </header>
       <p class="muted">
         {node.clientAddress}
         {id === seen.self && ' · serves this page'}
       </p>
-      {health !== 'serving' && <p class={`notice ${tone}`}>{health}</p>}
-      {details?.warnings.map((warning) => (
-        <p class="notice warn">{warning}</p>
+      {problems.map(({ kind, message }) => (
+        <p class={`notice ${kind === 'certificate' ? 'warn' : tone}`}>{message}</p>
       ))}
       {cure && (
         <p class="muted">{cure.split('`').map((part, i) => (i % 2 === 1 ? <code>{part}</code> : part))}</p>

@@ -1,0 +1,81 @@
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { describe, it } from 'node:test'
+import type { ClusterStatus } from '../src/client/status.ts'
+import { ClusterSurvey } from '../src/console/cluster/survey.ts'
+import { MAX_STANDBY_LAG_MS, type Problem } from '../src/overview.ts'
+import { archiveStatus } from '../src/wire/archive.ts'
+import { statusResponse, type StatusResponse } from '../src/wire/cluster.ts'
+import { followStatus } from '../src/wire/follow.ts'
+import { fakeWorld } from './cli/support/fake-context.ts'
+import { ManualClock } from './support/manual-clock.ts'
+
+const EMPTY = new Uint8Array()
+const archive = { ...archiveStatus.decode(EMPTY), location: '/a', lagMs: 1000, baseAtMs: 1 }
+const follow = { ...followStatus.decode(EMPTY), source: 'b:1', sourceRevision: 1 }
+
+const CASES: readonly (readonly [string, Partial<StatusResponse>, Problem['kind']?])[] = [
+  ['a healthy archive and standby', { archive, follow }],
+  ['a failing archive', { archive: { ...archive, error: 'no space' } }, 'archive'],
+  ['a late archive', { archive: { ...archive, behindMs: 1001 } }, 'archive'],
+  ['a stalled standby', { follow: { ...follow, error: 'timeout' } }, 'standby'],
+  ['a stopped standby', { follow: { ...follow, error: 'diverged', stopped: true } }, 'standby'],
+  ['a late standby', { follow: { ...follow, lagMs: 61_000 } }, 'standby'],
+  ['a full disk', { health: 'low on disk space' }, 'disk low'],
+  [
+    'an old certificate',
+    { certificates: [{ port: 'p', expiresAtMs: 1, warning: 'expires' }] },
+    'certificate',
+  ],
+]
+
+describe('the list of problems', () => {
+  for (const [name, facts, kind] of CASES) {
+    it(`is the same in the console, status and top for ${name}`, async () => {
+      const node = {
+        ...statusResponse.decode(EMPTY),
+        id: 'n1',
+        role: 'leader',
+        term: 1,
+        health: 'serving',
+        ...facts,
+      }
+      const { problems } = await new ClusterSurvey({
+        clock: new ManualClock(),
+        view: () => ({ id: 'n1', term: 1, leader: 'n1', peers: [] }),
+        learners: () => [],
+        ask: () => Promise.resolve(node),
+      }).overview(0)
+      assert.deepEqual(
+        problems.map((problem) => problem.kind),
+        kind ? [kind] : [],
+      )
+
+      const nodes = [{ ...node, reachable: true, activity: undefined }]
+      const status = { leader: 'n1', term: 1, nodes } as unknown as ClusterStatus
+      for (const command of [
+        ['status', '--wide'],
+        ['top', '--once'],
+      ]) {
+        const world = fakeWorld({ methods: { status: () => Promise.resolve(status) } })
+        assert.equal(await world.run(...command), 0)
+        for (const { message } of problems)
+          assert.equal(world.stdout.text.split(message).length, 2, world.stdout.text)
+      }
+    })
+  }
+
+  it('has an alert for each kind that a node can know of', () => {
+    const conditions: Record<Exclude<Problem['kind'], 'connected' | 'stray endpoint'>, string[]> = {
+      unreachable: ['up{'],
+      'no leader': ['balsa_ready == 0'],
+      'disk low': ['balsa_disk_low'],
+      alarm: ['balsa_alarm'],
+      certificate: ['balsa_certificate_expiry_timestamp_seconds'],
+      archive: ['balsa_archive_failing'],
+      standby: ['balsa_follow_failing', `(balsa_follow_lag_seconds) > ${MAX_STANDBY_LAG_MS / 1000}\n`],
+    }
+    const alerts = readFileSync(new URL('../deploy/monitoring/alerts.yaml', import.meta.url), 'utf8')
+    for (const condition of Object.values(conditions).flat()) assert.ok(alerts.includes(condition), condition)
+  })
+})
