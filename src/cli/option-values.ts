@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs'
 import { InvalidArgumentError, Option } from 'commander'
+import { durationMs, TIME_UNITS } from '../config/duration.ts'
 import { SettingProblem } from '../config/setting-kinds.ts'
 import { shellPath } from '../config/shell-path.ts'
 
@@ -38,15 +39,16 @@ export function durationOption(flags: string, description: string, longestDays =
 
 /** Reads a duration with its unit, such as `500ms`, `5s` or `12h`, into milliseconds. Throws a SettingProblem. */
 function parseDuration(text: string, longestDays = 1, leastMs = 1): number {
-  const match = /^(\d+(?:\.\d+)?)(ms|s|m|h|d)$/.exec(text.trim())
-  if (!match) throw new SettingProblem('Give a number with its unit: 500ms, 5s, 1m, 12h or 7d.')
-  const value = Math.round(Number(match[1]) * UNITS[match[2] as keyof typeof UNITS])
-  if (value < leastMs || value > longestDays * UNITS.d)
+  const value = durationMs(text)
+  if (value === undefined)
+    throw new SettingProblem('Give a number with its unit: 500ms, 5s, 4m30s, 12h, 7d or 2w.')
+  if (value < leastMs || value > longestDays * TIME_UNITS.d)
     throw new SettingProblem(`Give ${leastMs}ms to ${longestDays}d.`)
   return value
 }
 
-const UNITS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 } as const
+/** The longest `--ttl` of a key, in days. */
+export const MAX_TTL_DAYS = 36_500
 
 /** Turns a problem with an option's value into commander's own error, which names the option. */
 export function checked<T>(parse: () => T): T {

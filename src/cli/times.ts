@@ -1,12 +1,9 @@
 import { InvalidArgumentError } from 'commander'
-
-const UNITS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000, w: 604_800_000 } as const
-const AMOUNT = /(\d+(?:\.\d+)?) ?(ms|s|m|h|d|w) ?/g
-const AGE = new RegExp(`^(?:${AMOUNT.source})+(?:ago)?$`)
+import { durationMs, TIME_UNITS as UNITS } from '../config/duration.ts'
 
 const DAY = /(?<day>\d{4}-\d\d-\d\d|today|yesterday)/
 const CLOCK = /(?<hour>[01]?\d|2[0-3]):(?<minute>[0-5]\d)(?::(?<second>[0-5]\d(?:\.\d+)?))?/
-const ZONE = /(?<zone>z|utc|(?<zoneHours>[+-][01]\d)(?::?(?<zoneMinutes>[0-5]\d))?)/
+const ZONE = /(?<zone>z|utc|(?<zoneHours>[+-](?:0\d|1[0-4]))(?::?(?<zoneMinutes>[0-5]\d))?)/
 const TIME = new RegExp(`^(?:${DAY.source}[ t]?)?(?:${CLOCK.source})? ?${ZONE.source}?$`)
 
 /**
@@ -15,11 +12,12 @@ const TIME = new RegExp(`^(?:${DAY.source}[ t]?)?(?:${CLOCK.source})? ?${ZONE.so
  */
 export function parseTime(text: string, nowMs = Date.now()): number {
   const plain = text.trim().toLowerCase()
-  if (AGE.test(plain)) {
-    let timeMs = nowMs
-    for (const [, count, unit] of plain.matchAll(AMOUNT))
-      timeMs -= Number(count) * UNITS[unit as keyof typeof UNITS]
-    return Math.max(0, Math.round(timeMs))
+  const ageMs = durationMs(plain.replace(/ago$/, ''))
+  if (ageMs !== undefined) {
+    // Grafana and systemd read M as months. After hours, as in 1H30M, it can only be minutes.
+    if (/^[^hH]*\d ?M(?![sSiI])/.test(text))
+      throw new InvalidArgumentError('M could mean minutes or months. Use m for minutes, or d for days.')
+    return Math.max(0, nowMs - ageMs)
   }
   const {
     day,
@@ -33,6 +31,11 @@ export function parseTime(text: string, nowMs = Date.now()): number {
   if (day === undefined && hour === undefined) {
     throw new InvalidArgumentError(
       "Give an age such as 5m or 1h30m, or a time such as 10:31, 'yesterday 10:31', '2026-12-24 10:31:05' or 2026-12-24T10:31Z.",
+    )
+  }
+  if (hour === undefined && /^[+-]/.test(zone ?? '')) {
+    throw new InvalidArgumentError(
+      `${zone} could be a time of day or a time zone. Put a space before a time ('${day} 10:31'), and a time before a zone ('${day} 00:00+01:00').`,
     )
   }
   const givenOffset = Number(zoneHours) * UNITS.h + Number(`${zoneHours[0]}${zoneMinutes}`) * UNITS.m

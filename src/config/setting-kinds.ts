@@ -1,3 +1,5 @@
+import { durationMs } from './duration.ts'
+
 /** A value that its setting does not accept. The message says what is wrong and what to give instead. */
 export class SettingProblem extends Error {
   override readonly name = 'SettingProblem'
@@ -66,7 +68,7 @@ export function count(value: number, highest: number, description: string): Sett
   return wholeNumber('count', '', value, highest, description)
 }
 
-/** A number of milliseconds, from 1 or `lowest`. */
+/** A number of milliseconds, from 1 or `lowest`. It may be given as a duration with units. */
 export function milliseconds(
   value: number,
   highest: number,
@@ -84,14 +86,18 @@ function wholeNumber(
   description: string,
   lowest = 1,
 ): Setting<number> {
+  const isTime = placeholder === 'ms'
   return {
     placeholder,
     description,
     defaultText: `${value}`,
     defaultValue: value,
     parse(given) {
-      const number = /^\d+$/.test(given.trim()) ? Number(given) : Number.NaN
-      if (Number.isNaN(number)) throw new SettingProblem(`"${given}" is not a whole number${unit}`)
+      const number = /^\d+$/.test(given.trim()) ? Number(given) : isTime ? durationMs(given) : undefined
+      if (number === undefined)
+        throw new SettingProblem(
+          `"${given}" is not a whole number${unit}${isTime ? ' or a duration such as 4m30s' : ''}`,
+        )
       if (number < lowest || number > highest)
         throw new SettingProblem(`${number} is out of range; give ${lowest} to ${highest}${unit}`)
       return number
@@ -124,15 +130,20 @@ const UNITS: ReadonlyMap<string, number> = new Map([
   ['KiB', KIB],
   ['MiB', MIB],
   ['GiB', GIB],
+  ['TiB', 1024 * GIB],
 ])
 
+/** Progress reports use MB. */
+const DECIMAL_UNITS = Object.entries({ kB: 1e3, MB: 1e6, GB: 1e9, TB: 1e12 })
+
 function parseBytes(text: string, lowest: number, highest: number): number {
-  const [, digits, unit = ''] = /^(\d+)\s*([A-Za-z]*)$/.exec(text.trim()) ?? []
-  const scale = [...UNITS].find(([name]) => name.toLowerCase() === unit.toLowerCase())?.[1]
-  if (digits === undefined || scale === undefined) {
-    throw new SettingProblem(`"${text}" is not a number of bytes; give for example 1048576 or 1MiB`)
+  const [, digits, unit = ''] =
+    /^(\d+(?:\.\d+)?|[1-9]\d{0,2}(?:,\d{3})+)\s*([A-Za-z]*)$/.exec(text.trim()) ?? []
+  const scale = [...UNITS, ...DECIMAL_UNITS].find(([name]) => name.toLowerCase() === unit.toLowerCase())?.[1]
+  if (digits === undefined || scale === undefined || (scale === 1 && digits.includes('.'))) {
+    throw new SettingProblem(`"${text}" is not a number of bytes; give for example 1048576, 1MiB or 1.5GiB`)
   }
-  const value = Number(digits) * scale
+  const value = Math.round(Number(digits.replaceAll(',', '')) * scale)
   if (value < lowest || value > highest) {
     throw new SettingProblem(
       `${text.trim()} is out of range; give ${formatBytes(lowest)} to ${formatBytes(highest)}`,

@@ -99,6 +99,31 @@ describe('the configuration of a node', () => {
     assert.deepEqual([...asObject.config.peers], wanted)
   })
 
+  it('reads the sizes and durations that Balsa prints', () => {
+    const sizes = {
+      '1.5MiB': 1.5 * MIB,
+      '1.00 TiB': MIB * MIB,
+      '1.01 MiB': 1_059_062,
+      '1,234 MB': 1_234_000_000,
+    }
+    for (const [text, bytes] of Object.entries(sizes))
+      assert.equal(resolveConfig({ flags: { maxHistoryBytes: text } }).config.maxHistoryBytes, bytes)
+    for (const [text, ms] of Object.entries({
+      '4m30s': 270_000,
+      '2w': 1_209_600_000,
+      '1.5 s': 1500,
+      '5 min': 300_000,
+    }))
+      assert.equal(resolveConfig({ flags: { historyMs: text } }).config.historyMs, ms)
+    for (const flags of [
+      { cacheBytes: '1.5' },
+      { cacheBytes: '1,5MiB' },
+      { historyMs: '3M' },
+      { maxConnections: '5s' },
+    ])
+      assert.throws(() => resolveConfig({ flags }), /is not a/)
+  })
+
   it('reads sizes with units', () => {
     const flags = { maxValueBytes: '2 MiB', maxKeyBytes: '8KiB', cacheBytes: '0', logTailBytes: '1gib' }
     const { config } = resolveConfig({ flags })
@@ -189,7 +214,7 @@ describe('the configuration of a node', () => {
     ],
     ['a time out of range', { env: { BALSA_ELECTION_MS: '0' } }, /BALSA_ELECTION_MS: 0 is out of range/],
     ['neither on nor off', { flags: { autoCompaction: 'yes' } }, /--auto-compaction: "yes".*on nor off/],
-    ['a size in unknown units', { flags: { cacheBytes: '1MB' } }, /--cache-bytes: "1MB".*1MiB/],
+    ['a size in unknown units', { flags: { cacheBytes: '1M' } }, /--cache-bytes: "1M".*1MiB/],
     ['an unknown log level', { flags: { logLevel: 'loud' } }, /--log-level: "loud".*trace, silent/],
     ['an empty name', { flags: { clusterName: ' ' } }, /--cluster-name: it is empty/],
     ['a name with a space at its end', { flags: { clusterName: 'a ' } }, /--cluster-name: "a " .*space/],

@@ -11,6 +11,8 @@ describe('times as people write them, in Berlin', () => {
   for (const [text, meant] of Object.entries({
     '5m': '2026-12-24T10:55Z',
     '1h 30m ago': '2026-12-24T09:30Z',
+    '1H30M': '2026-12-24T09:30Z',
+    '2w': '2026-12-10T11:00Z',
     '10:31': '2026-12-24T09:31Z',
     '23:50': '2026-12-23T22:50Z',
     '10:31 UTC': '2026-12-24T10:31Z',
@@ -25,6 +27,10 @@ describe('times as people write them, in Berlin', () => {
   it('refuses what is not exactly one instant', () => {
     for (const text of ['', '5', '25:00', '12/24/2026', 'utc'])
       assert.throws(() => parseTime(text, now), /Give an age/)
+    for (const text of ['3M', '1w 3M ago']) assert.throws(() => parseTime(text, now), /minutes or months/)
+    for (const text of ['2026-12-24-10:31', '2026-12-24-1031', 'yesterday-10', '2026-12-24+10:31'])
+      assert.throws(() => parseTime(text, now), /time of day or a time zone/)
+    assert.throws(() => parseTime('17:00-18:00', now), /Give an age/)
     assert.throws(() => parseTime('2026-02-30', now), /no day/)
     assert.throws(() => parseTime('2026-03-29 02:30', now), /skipped/)
     assert.throws(() => parseTime('2026-10-25 02:30', now), /twice.*\+02:00 or \+01:00/)
