@@ -1,7 +1,7 @@
 import { InvalidArgumentError } from '../errors.ts'
 import type { LeaseQuery, LeaseStatus } from '../wire/leases.ts'
 import { MAX_REQUEST_ITEMS } from '../wire/reads.ts'
-import { type CallOptions, checkOptions, checkTimeout, leaseOf } from './arguments.ts'
+import { type CallOptions, checkOptions, checkTimeout, leaseOf, signalOf } from './arguments.ts'
 import { promiseOf } from './promise.ts'
 import type { Requests } from './requests.ts'
 
@@ -16,15 +16,19 @@ export interface LeaseInfo {
 }
 
 /** Which leases to look up. */
-export interface LeasesOptions {
+export interface LeasesOptions extends CallOptions {
   /** Up to 10,000. Those that have ended are left out of the result. Default: all leases. */
   readonly ids?: readonly string[] | undefined
   /** Lists their keys, too. Needs `ids`, and the right to read these keys. */
   readonly keys?: boolean | undefined
-  readonly timeoutMs?: number | undefined
 }
 
-const LEASES_OPTIONS = new Set<string>(['ids', 'keys', 'timeoutMs'] satisfies (keyof LeasesOptions)[])
+const LEASES_OPTIONS = new Set<string>([
+  'ids',
+  'keys',
+  'timeoutMs',
+  'signal',
+] satisfies (keyof LeasesOptions)[])
 
 /**
  * Looks up leases without renewing them.
@@ -49,7 +53,7 @@ export function findLeases(
     })
     const complete = (found: readonly LeaseStatus[]): void =>
       resolve(found.map(infoOf).filter(({ ttlMs }) => ttlMs > 0))
-    requests.askLeases(query, timeoutMs, complete, reject)
+    requests.askLeases(query, timeoutMs, complete, reject, signalOf(given))
   })
 }
 

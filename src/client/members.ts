@@ -1,5 +1,6 @@
 import { UnavailableError } from '../errors.ts'
 import type { MemberAction, MembersRequest, MembersResponse, MemberStatus } from '../wire/members.ts'
+import type { CallOptions } from './arguments.ts'
 import { UnreachedError } from './unary-call.ts'
 import type { Connector } from './runtime.ts'
 
@@ -23,10 +24,9 @@ export interface MemberChange {
   readonly clientAddress?: string | undefined
 }
 
-export interface ChangeOptions {
+export interface ChangeOptions extends CallOptions {
   /** Makes the change even if it endangers the cluster. */
   readonly force?: boolean | undefined
-  readonly timeoutMs?: number | undefined
 }
 
 /**

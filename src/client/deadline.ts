@@ -1,0 +1,30 @@
+import type { Clock } from '../clock.ts'
+import { BalsaError, TimeoutError } from '../errors.ts'
+import { type CallOptions, checkTimeout, signalOf } from './arguments.ts'
+
+/**
+ * Applies `timeoutMs` to a call that consists of several requests and waits. `run` gets a signal that is aborted when the time is up
+ * or the caller's signal is aborted. Without `timeoutMs`, there is no deadline.
+ *
+ * @param what names the call in the TimeoutError
+ */
+export async function withDeadline<Result>(
+  what: string,
+  clock: Clock,
+  options: CallOptions,
+  run: (signal: AbortSignal | undefined) => Promise<Result>,
+): Promise<Result> {
+  const { timeoutMs } = options
+  const signal = signalOf(options)
+  if (timeoutMs === undefined) return run(signal)
+  const expiry = new AbortController()
+  const timer = clock.after(checkTimeout(timeoutMs), () => expiry.abort())
+  try {
+    return await run(signal === undefined ? expiry.signal : AbortSignal.any([signal, expiry.signal]))
+  } catch (error) {
+    if (!expiry.signal.aborted || !(error instanceof BalsaError)) throw error
+    throw new TimeoutError(`${what}: timed out after ${timeoutMs} ms`, { cause: error })
+  } finally {
+    timer.cancel()
+  }
+}
