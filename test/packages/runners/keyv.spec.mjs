@@ -56,6 +56,13 @@ describe.each([
   })
 })
 
+it('refuses a second Keyv 5 on one adapter, but not a second Keyv 6', () => {
+  const [five, six] = [new KeyvBalsa(client), new KeyvBalsa(client)]
+  new Keyv({ store: five, namespace: 'a' }).namespace = 'renamed'
+  expect(() => new Keyv({ store: five, namespace: 'b' })).toThrow(/its own/)
+  for (const namespace of ['a', 'b']) new Keyv6({ store: six, namespace })
+})
+
 it('refuses wrong arguments', () => {
   expect(() => new KeyvBalsa(cluster.endpoints)).toThrow(/needs a client/)
   expect(() => new KeyvBalsa(client, { prefix: '' })).toThrow(/not empty/)
