@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { timeLeft } from '../../src/cli/values.ts'
-import { UnavailableError } from '../../src/errors.ts'
+import { PermissionDeniedError, UnavailableError } from '../../src/errors.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { balsa } from './support/balsa.ts'
@@ -92,6 +92,35 @@ describe('leases on the command line', () => {
       /lease \d+, ended\n$/,
     )
     for (const verb of ['show', 'revoke']) assert.equal((await run('lease', verb, lease.id)).exitCode, 1)
+  })
+
+  it('name the keys that a revocation deletes', async () => {
+    const revoke = async (count: number, ...flags: string[]) => {
+      const { id } = await cluster.client.lease({ ttlMs: HOUR_MS })
+      const pairs = Array.from({ length: count }, (_, i) => [`k${10 + i}`, ''] as const)
+      await cluster.client.putMany(pairs, { leaseId: id })
+      return run('lease', 'revoke', id, ...flags)
+    }
+    assert.equal((await revoke(2)).errors, 'balsa: deleted 2 keys: k10, k11\n')
+    assert.match((await revoke(22)).errors, /k29 and 2 more\n$/)
+    assert.match((await revoke(1, '--json')).text, /"keys":\[{"key":"k10","encoding":"utf8"}]/)
+  })
+
+  it('are revoked by a user who cannot read their keys', async () => {
+    const leases = () => Promise.reject(new PermissionDeniedError('no'))
+    const revokeLease = () => Promise.resolve({ revoked: true, revision: 2 })
+    assert.equal(await fakeWorld({ methods: { leases, revokeLease } }).run('lease', 'revoke', '133'), 0)
+  })
+
+  it('are not mistaken for the lease of a lock key', async () => {
+    const lock = { id: `${0x133}`, ttlMs: 1, leftMs: 1, keys: [Buffer.from('nightly/133')] }
+    const world = fakeWorld({
+      methods: { leases: (options) => Promise.resolve(options?.ids?.[0] === lock.id ? [lock] : []) },
+    })
+    assert.equal(await world.run('lease', 'revoke', '133'), 2)
+    assert.match(world.stderr.text, /use 0x133 for the lease of the lock key nightly\/133, or 0x85/)
+    for (const word of ['1f3', 'nightly/1f3', '133'])
+      assert.match((await run('lease', 'revoke', word)).errors, /use 0x1[f3]3/)
   })
 
   it('need a valid id', async () => {

@@ -1,7 +1,8 @@
 import { type Command, InvalidArgumentError } from 'commander'
-import { type Invocation, print } from '../context.ts'
+import { BalsaError, PermissionDeniedError } from '../../errors.ts'
+import { type Invocation, print, write } from '../context.ts'
 import { escapeField } from '../escape.ts'
-import { ExitCode } from '../failure.ts'
+import { ExitCode, UsageError } from '../failure.ts'
 import { callOptions } from '../global-options.ts'
 import {
   addNotationOptions,
@@ -14,7 +15,18 @@ import {
 } from '../values.ts'
 import { type Call, printMiss, printResult, withClient } from '../with-client.ts'
 
-const ID_HELP = 'as `balsa lease ls` or `balsa get --long` shows it; or 0x and the id that etcdctl shows'
+const ID_HELP =
+  'as `balsa lease ls` or `balsa get --long` shows it; or 0x and the id from a lock key or etcdctl'
+
+/** `revoke` names this many keys. With `--json`, it lists all. */
+const MAX_NAMED_KEYS = 20
+
+/** An id from the command line, in decimal. */
+interface LeaseId {
+  readonly id: string
+  /** The other id that the same digits mean in hexadecimal, if any. */
+  readonly hexId: string | undefined
+}
 
 /** `balsa lease ls | show ID | revoke ID`: the leases of all clients. Exits with 1 if there is no such lease. */
 export function addLease(program: Command, invocation: Invocation): void {
@@ -27,14 +39,14 @@ export function addLease(program: Command, invocation: Invocation): void {
   addNotationOptions(lease.command('show'))
     .description('show the time that a lease has left, and its keys')
     .argument('<id>', ID_HELP, parseId)
-    .action((id: string, flags: NotationFlags, command: Command) =>
+    .action((id: LeaseId, flags: NotationFlags, command: Command) =>
       withClient(command, invocation, (call) => show(call, id, notationOf(flags))),
     )
   lease
     .command('revoke')
     .description('end a lease now, and delete its keys')
     .argument('<id>', ID_HELP, parseId)
-    .action((id: string, _: object, command: Command) =>
+    .action((id: LeaseId, _: object, command: Command) =>
       withClient(command, invocation, (call) => revoke(call, id)),
     )
 }
@@ -49,9 +61,10 @@ async function list({ client, options, invocation }: Call): Promise<number> {
   return ExitCode.Ok
 }
 
-async function show(call: Call, id: string, notation: Notation): Promise<number> {
+async function show(call: Call, given: LeaseId, notation: Notation): Promise<number> {
+  const { id } = given
   const [lease] = await call.client.leases({ ids: [id], keys: true, timeoutMs: call.options.timeoutMs })
-  if (lease === undefined) return missing(call, id, { lease: null })
+  if (lease === undefined) return missing(call, given, { lease: null })
   const { keys = [] } = lease
   const lines = [
     `lease ${id}, ${timeLeft(lease)}, ${keys.length} ${keys.length === 1 ? 'key' : 'keys'}`,
@@ -62,22 +75,73 @@ async function show(call: Call, id: string, notation: Notation): Promise<number>
   return ExitCode.Ok
 }
 
-async function revoke(call: Call, id: string): Promise<number> {
+async function revoke(call: Call, given: LeaseId): Promise<number> {
+  const { id, hexId } = given
+  // The response to a revocation does not list the keys.
+  const [keys, hexKeys] = await Promise.all([
+    keysOf(call, id),
+    hexId === undefined ? [] : keysOf(call, hexId),
+  ])
+  // Leases granted before ids became sparse have small ids, so both readings can exist.
+  const lock = hexKeys?.map((key) => display(key, 'utf8')).find((key) => key.endsWith(`/${id}`))
+  if (lock !== undefined) {
+    throw new UsageError(
+      `${id} is ambiguous: use 0x${id} for the lease of the lock key ${lock}, or 0x${BigInt(id).toString(16)} for lease ${id}`,
+    )
+  }
   const result = await call.client.revokeLease(id, callOptions(call.options))
-  if (!result.revoked) return missing(call, id, result)
-  await printResult(call, result, `revoked (revision ${result.revision})`)
+  if (!result.revoked) return missing(call, given, result)
+  const shown = { ...result, keys: keys?.map((key) => jsonKey(key, 'utf8')) ?? null }
+  await printResult(call, shown, `revoked (revision ${result.revision})`)
+  const { stderr } = call.invocation.context
+  if (!call.options.json) await write(stderr, `balsa: ${escapeField(deletionNote(keys), stderr)}\n`)
   return ExitCode.Ok
 }
 
-async function missing(call: Call, id: string, result: object): Promise<number> {
+/** Returns undefined if the keys cannot be listed: revoking needs only the permission to write them. */
+async function keysOf({ client, options }: Call, id: string): Promise<readonly Uint8Array[] | undefined> {
+  try {
+    const { timeoutMs, signal } = options
+    const [lease] = await client.leases({ ids: [id], keys: true, timeoutMs, signal })
+    return lease?.keys ?? []
+  } catch (error) {
+    if (
+      error instanceof PermissionDeniedError ||
+      (error instanceof BalsaError && error.code === 'INVALID_ARGUMENT')
+    )
+      return undefined
+    throw error
+  }
+}
+
+function deletionNote(keys: readonly Uint8Array[] | undefined): string {
+  if (keys === undefined) return 'deleted the keys of the lease, which could not be listed'
+  if (keys.length === 0) return 'the lease had no keys'
+  const names = keys.slice(0, MAX_NAMED_KEYS).map((key) => display(key, 'utf8'))
+  const more = keys.length > names.length ? ` and ${keys.length - names.length} more` : ''
+  return `deleted ${keys.length} ${keys.length === 1 ? 'key' : 'keys'}: ${names.join(', ')}${more}`
+}
+
+async function missing(call: Call, { id, hexId }: LeaseId, result: object): Promise<number> {
   if (call.options.json) await printResult(call, result, '')
-  await printMiss(call, `there is no lease ${id}: it has ended, or never existed`)
+  const hint = hexId === undefined ? '' : `. If the id is from a lock key or etcdctl, use 0x${id}`
+  await printMiss(call, `there is no lease ${id}: it has ended, or never existed${hint}`)
   return ExitCode.NotFound
 }
 
-/** Returns the id in decimal. */
-function parseId(text: string): string {
-  const id = /^(?:\d+|0x[\da-f]+)$/i.test(text) ? BigInt(text) : 0n
-  if (id > 0n && id < 2n ** 63n) return `${id}`
+function parseId(text: string): LeaseId {
+  const id = /^(?:\d+|0x[\da-f]+)$/i.test(text) ? decimalId(text) : undefined
+  if (id !== undefined) {
+    const hexId = /^\d+$/.test(text) ? decimalId(`0x${text}`) : undefined
+    return { id, hexId: hexId === id ? undefined : hexId }
+  }
+  const hex = /(?:^|\/)([\da-f]+)$/i.exec(text)?.[1]
+  if (hex !== undefined && decimalId(`0x${hex}`) !== undefined)
+    throw new InvalidArgumentError(`Lock keys and etcdctl show ids in hexadecimal: use 0x${hex}.`)
   throw new InvalidArgumentError(`Give the id ${ID_HELP}.`)
+}
+
+function decimalId(literal: string): string | undefined {
+  const id = BigInt(literal)
+  return id > 0n && id < 2n ** 63n ? `${id}` : undefined
 }
