@@ -50,7 +50,7 @@ export type StepAnswer = StepResult<ReadAnswer>
 
 /** The deepest nesting of transactions. */
 export const MOST_LEVELS = 8
-export const TOO_MANY_LEVELS = `transactions stand in each other at most ${MOST_LEVELS} deep`
+export const TOO_MANY_LEVELS = `transactions can be nested at most ${MOST_LEVELS} levels deep`
 
 // ---- messages ----
 

@@ -54,6 +54,16 @@ describe("etcd's JSON", () => {
     assert.ok(count > 50, `${count} fields`)
   })
 
+  it('refuses nesting that would overflow the stack', () => {
+    const read = (levels: number) =>
+      codec.read(
+        'etcdserverpb.TxnRequest',
+        `${'{"success":[{"request_txn":'.repeat(levels)}{}${'}]}'.repeat(levels)}`,
+      )
+    read(8)
+    assert.throws(() => read(5000), /nested more than 100 levels/)
+  })
+
   it('takes whole numbers however they are written', () => {
     const ttlOf = (written: string): unknown =>
       (codec.read('etcdserverpb.LeaseGrantRequest', `{"TTL":${written}}`) as { TTL?: string }).TTL

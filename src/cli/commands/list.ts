@@ -1,9 +1,18 @@
+import { isUtf8 } from 'node:buffer'
 import type { Command } from 'commander'
 import { print, type Invocation } from '../context.ts'
 import { escapeField } from '../escape.ts'
 import { ExitCode } from '../failure.ts'
 import { callOptions } from '../global-options.ts'
-import { addNotationOptions, decode, encode, notationOf, type NotationFlags } from '../values.ts'
+import {
+  addNotationOptions,
+  decode,
+  display,
+  encode,
+  jsonKey,
+  notationOf,
+  type NotationFlags,
+} from '../values.ts'
 import { printResult, withClient } from '../with-client.ts'
 
 /** `balsa ls [P]`: lists what is directly below a prefix, as a folder is listed. */
@@ -17,11 +26,15 @@ export function addList(program: Command, invocation: Invocation): void {
     await withClient(command, invocation, async ({ client, options }) => {
       const { stdout } = invocation.context
       for await (const { key, isFolder } of client.list(decode(prefix, notation), callOptions(options))) {
-        const shown = encode(key, notation)
-        await print(
-          stdout,
-          options.json ? `${JSON.stringify({ key: shown, isFolder })}\n` : `${escapeField(shown, stdout)}\n`,
-        )
+        const isBinary = notation === 'utf8' && !isUtf8(key)
+        if (options.json) {
+          const shown = isBinary ? jsonKey(key, notation) : { key: encode(key, notation) }
+          await print(stdout, `${JSON.stringify({ ...shown, isFolder })}\n`)
+        } else if (isBinary && stdout.isTTY !== true) {
+          await print(stdout, Buffer.concat([key, Buffer.from('\n')]))
+        } else {
+          await print(stdout, `${escapeField(display(key, notation), stdout)}\n`)
+        }
       }
       return ExitCode.Ok
     })

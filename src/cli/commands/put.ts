@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
-import type { Invocation } from '../context.ts'
-import { durationOption } from '../option-values.ts'
+import { type Invocation, write } from '../context.ts'
+import { durationOption, MAX_TTL_DAYS } from '../option-values.ts'
 import { TextArgument } from '../command-line.ts'
 import { ExitCode, UsageError } from '../failure.ts'
 import { callOptions } from '../global-options.ts'
@@ -25,6 +25,7 @@ export function addPut(program: Command, invocation: Invocation): void {
       durationOption(
         '--ttl <duration>',
         'delete each key after this time, such as 30s, unless it is put again',
+        MAX_TTL_DAYS,
       ),
     )
     .option(
@@ -46,17 +47,22 @@ export function addPut(program: Command, invocation: Invocation): void {
     const pairs = keys.map((key, index) => [key, values[index]!] as const)
     await withClient(command, invocation, async (call) => {
       const options = callOptions(call.options)
+      const report = async (result: object, words: string): Promise<number> => {
+        await printResult(call, result, words)
+        // An unquoted value, or Redis's `EX 60`, makes pairs that nobody meant.
+        if (pairs.length > 1 && !call.options.json)
+          await write(invocation.context.stderr, `balsa: wrote ${pairs.length} keys\n`)
+        return ExitCode.Ok
+      }
       if (fast) {
         await call.client.putMany(pairs, { ...options, fast })
-        await printResult(call, {}, 'OK')
-        return ExitCode.Ok
+        return report({}, 'OK')
       }
       // Older nodes know a time to live only for a single put.
       const { revision } = await (ttlMs !== undefined && pairs.length === 1
         ? call.client.put(...pairs[0]!, { ...options, ttlMs })
         : call.client.putMany(pairs, { ...options, ...(ttlMs !== undefined && { ttlMs }) }))
-      await printResult(call, { revision }, `OK (revision ${revision})`)
-      return ExitCode.Ok
+      return report({ revision }, `OK (revision ${revision})`)
     })
   })
 }

@@ -7,7 +7,7 @@ import { ExitCode, UsageError } from '../failure.ts'
 import { type Call, printResult, printTable, withClient } from '../with-client.ts'
 import { colours, drawTable } from '../terminal.ts'
 import { readText } from '../text-input.ts'
-import { decode } from '../values.ts'
+import { decode, display } from '../values.ts'
 
 const NOTATION = 'utf8'
 
@@ -15,6 +15,11 @@ const NOTATION = 'utf8'
 const NO_TLS =
   'balsa: without TLS, whoever can read the traffic has the passwords. `balsa certs` makes certificates,\n' +
   'and --tls-cert and --tls-key of `balsa serve` turn TLS on.\n'
+
+/** `$(cat FILE)` drops trailing newlines, so the file that set such a password does not log in. */
+const PADDED_PASSWORD =
+  'balsa: warning: the password begins or ends with whitespace, such as a blank line, and every login must include it.\n' +
+  'If that is a mistake, set it again with `balsa user password`.\n'
 
 const WAYS = ['read', 'write', 'readwrite'] as const
 type Way = (typeof WAYS)[number]
@@ -174,8 +179,9 @@ function listing(command: Command, invocation: Invocation, inWords: (rights: Rig
 }
 
 async function read(password: string | undefined, { context }: Invocation): Promise<string | undefined> {
-  if (password !== '-') return password
-  return (await readText(password, context)).replace(/\r?\n$/, '')
+  const text = password === '-' ? (await readText(password, context)).replace(/\r?\n$/, '') : password
+  if (text !== undefined && text !== text.trim()) await write(context.stderr, PADDED_PASSWORD)
+  return text
 }
 
 function rangeOf(key: string, to: string | undefined, { prefix }: Flags): Range {
@@ -190,15 +196,14 @@ function wayOf({ read, write }: RolePermission): string {
 }
 
 function keysOf({ from, to }: RolePermission): string {
-  const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString()
+  const text = (bytes: Uint8Array): string => display(bytes, NOTATION)
   if (to === undefined) return from.length === 0 ? 'all' : `from ${text(from)} on`
-  if (to.length === from.length + 1 && to.at(-1) === 0) return text(from)
+  if (Buffer.concat([from, Buffer.of(0)]).equals(to)) return text(from)
   const last = from.at(-1)
   const isPrefix =
     last !== undefined &&
-    to.length === from.length &&
     to.at(-1) === last + 1 &&
-    text(from.subarray(0, -1)) === text(to.subarray(0, -1))
+    Buffer.compare(from.subarray(0, -1), to.subarray(0, -1)) === 0
   return isPrefix ? `${text(from)}…` : `from ${text(from)} to ${text(to)}`
 }
 

@@ -3,7 +3,7 @@ import type { Change } from '../../client/results.ts'
 import { type CliContext, type Invocation, print, write } from '../context.ts'
 import { parseRevision } from '../option-values.ts'
 import { type Destination, escapeField } from '../escape.ts'
-import { ExitCode } from '../failure.ts'
+import { ExitCode, UsageError } from '../failure.ts'
 import { callOptions } from '../global-options.ts'
 import { withClient } from '../with-client.ts'
 import { InterruptedError } from '../signals.ts'
@@ -78,10 +78,24 @@ function inWords({ revision, key, entry }: Change, notation: Notation, to: Desti
 }
 
 /** Runs a command with a change. */
-function run(command: string, change: Change, notation: Notation, context: CliContext): Promise<JobEnd> {
+async function run(
+  command: string,
+  change: Change,
+  notation: Notation,
+  context: CliContext,
+): Promise<JobEnd> {
   const { type, key, revision, entry } = change
   // The environment cannot hold a zero byte.
   const name = display(key, key.includes(0) ? 'hex' : notation)
   const env = { BALSA_TYPE: type, BALSA_KEY: name, BALSA_REVISION: `${revision}` }
-  return new Job(['sh', '-c', command], { context, env, input: entry?.value ?? NO_BYTES }).ended
+  try {
+    return await new Job(['sh', '-c', command], { context, env, input: entry?.value ?? NO_BYTES }).ended
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'E2BIG') throw error
+    // Linux allows 128 KiB per variable, which a 64 KiB key exceeds in hexadecimal but not in base64.
+    const retry = notation === 'base64' ? '' : `retry with --base64 --from-revision ${revision}, or `
+    throw new UsageError(
+      `the ${key.length}-byte key at revision ${revision} is too long for BALSA_KEY; ${retry}skip that revision with --from-revision ${revision + 1}`,
+    )
+  }
 }

@@ -230,6 +230,9 @@ const EXPECTATIONS: readonly (readonly [node: RegExp, go: string])[] = [
   [/after JSON/, 'after top-level value'],
 ]
 
+/** Requests are read recursively. The deepest transaction that a node accepts has about 25 levels of JSON. */
+const MAX_DEPTH = 100
+
 /** Splits a text into the JSON values that follow one another in it. What is no value is left to the parser. */
 function* valuesIn(text: string): Generator<string> {
   let from = 0
@@ -238,8 +241,9 @@ function* valuesIn(text: string): Generator<string> {
   for (const { 0: token, index } of text.matchAll(/\\.|["{}[\]]/gs)) {
     if (token === '"') isQuoted = !isQuoted
     else if (isQuoted || token.length > 1) continue
-    else if (token === '{' || token === '[') depth++
-    else if (--depth === 0) {
+    else if (token === '{' || token === '[') {
+      if (++depth > MAX_DEPTH) throw new JsonError(`the request is nested more than ${MAX_DEPTH} levels deep`)
+    } else if (--depth === 0) {
       yield text.slice(from, index + 1)
       from = index + 1
     }
