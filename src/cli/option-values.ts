@@ -41,7 +41,7 @@ export function durationOption(flags: string, description: string, longestDays =
 function parseDuration(text: string, longestDays = 1, leastMs = 1): number {
   const value = durationMs(text)
   if (value === undefined)
-    throw new SettingProblem('Give a number with its unit: 500ms, 5s, 4m30s, 12h, 7d or 2w.')
+    throw new SettingProblem('Give a number with its unit: 500ms, 5s, 1m, 4m30s, 7d or 2w.')
   if (value < leastMs || value > longestDays * TIME_UNITS.d)
     throw new SettingProblem(`Give ${leastMs}ms to ${longestDays}d.`)
   return value
