@@ -50,6 +50,17 @@ export class JsonSplitter {
   #inList = false
   /** The last character outside of strings that was no space. */
   #previous = 0
+  readonly #isEnvelope: ((head: string) => boolean) | undefined
+  /** The start of the envelope whose array is being split. */
+  #envelope: JsonPart | undefined
+
+  /**
+   * @param isEnvelope receives a top-level object up to the `[` of a field. If it returns true, the objects in that array are
+   *   returned one by one, without any nulls, followed by the enclosing object with the array left empty.
+   */
+  constructor(isEnvelope?: (head: string) => boolean) {
+    this.#isEnvelope = isEnvelope
+  }
 
   /** Returns the objects that end in the next piece of the text. */
   split(text: string): JsonPart[] {
@@ -78,6 +89,15 @@ export class JsonSplitter {
           this.#inList = true
         } else if (this.#inList && code === CLOSE_LIST) {
           this.#inList = false
+          if (this.#envelope === undefined) continue
+          from = at
+          this.#begun = `${this.#envelope.text}[`
+          this.#begunAt = this.#envelope.line
+          this.#depth = 1
+          this.#envelope = undefined
+        } else if (this.#envelope !== undefined && 'null'.includes(text[at]!)) {
+          // Letter by letter, because a piece can end in the middle of the word.
+          continue
         } else if (code === OPEN) {
           from = at
           this.#begunAt = this.#line
@@ -89,6 +109,14 @@ export class JsonSplitter {
         }
       } else if (code === QUOTE) {
         this.#inString = true
+      } else if (
+        code === OPEN_LIST &&
+        this.#depth === 1 &&
+        !this.#inList &&
+        this.#isEnvelope?.(this.#begun + text.slice(from, at))
+      ) {
+        this.#envelope = this.#finish(text.slice(from, at))
+        this.#inList = true
       } else if (code === OPEN || code === OPEN_LIST) {
         this.#depth++
       } else if ((code === CLOSE || code === CLOSE_LIST) && --this.#depth === 0) {

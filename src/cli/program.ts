@@ -8,7 +8,7 @@ const CLIENT_COMMANDS: Commands = Object.freeze({
     copy: async () => (await import('./commands/copy.ts')).addCopy,
     move: async () => (await import('./commands/copy.ts')).addMove,
     export: async () => (await import('./commands/export.ts')).addExport,
-    import: async () => (await import('./commands/export.ts')).addImport,
+    import: async () => (await import('./commands/import.ts')).addImport,
   }),
   ...group('Coordinate programs:', {
     watch: async () => (await import('./commands/watch.ts')).addWatch,

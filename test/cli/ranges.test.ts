@@ -96,7 +96,7 @@ describe('ranges on the command line', () => {
     await writeFile(file, '{"key":"new","value":"1"}\nnonsense\n')
     const broken = await balsa('import', file, ...to)
     assert.equal(broken.exitCode, 2)
-    assert.match(broken.errors, /line 2 of .* is not \{"key"/)
+    assert.match(broken.errors, /line 2: expected a record/)
     assert.equal((await balsa('import', join(dir, 'none'), ...to)).exitCode, 2)
     assert.match((await balsa('delete', '--all', ...to)).text, /^deleted 150[23] /)
     assert.equal(await cluster.client.count({}), 0)

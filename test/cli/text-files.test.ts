@@ -92,8 +92,8 @@ describe('balsa import', () => {
         '{"key":"a","value":"1"}\n{"key":"b\\ud83d","value":"2"}\n',
         /standard input: line 2 has \\ud83d, half of a/,
       ],
-      [lines.slice(0, -5), /line 3 of standard input is not \{"key"/],
-      [`[${lines}`, /line 4 of standard input is not \{"key"/],
+      [lines.slice(0, -5), /standard input: line 3: expected a record/],
+      [`[${lines}`, /standard input: line 4: expected a record/],
     ]
     for (const [content, message] of bad) {
       for (const [calls, errors] of await both(content, 'import')) {

@@ -1,0 +1,157 @@
+import { isUtf8 } from 'node:buffer'
+import { type Command, Option } from 'commander'
+import { BalsaError } from '../../errors.ts'
+import { TextError } from '../../text.ts'
+import { type Invocation, print, write } from '../context.ts'
+import { escapeField } from '../escape.ts'
+import { ExitCode, ImportError, UsageError } from '../failure.ts'
+import { callOptions } from '../global-options.ts'
+import type { Item } from '../import/item.ts'
+import { FORMATS, readItems, type SourceOptions } from '../import/source.ts'
+import { showProgress } from '../progress.ts'
+import { sourceName } from '../text-input.ts'
+import { display } from '../values.ts'
+import { type Call, withClient } from '../with-client.ts'
+
+const MAX_BATCH_KEYS = 1000
+const MAX_BATCH_BYTES = 1024 * 1024
+
+interface ImportOptions extends SourceOptions {
+  readonly dryRun?: boolean
+}
+
+interface Tally {
+  keys: number
+  /** Counted only in a dry run. */
+  changes: number
+  /** The items of the request that failed. */
+  failed?: readonly Item[]
+}
+
+/** `balsa import FILE`: writes the records or settings in a file, and overwrites existing keys. */
+export function addImport(program: Command, invocation: Invocation): void {
+  const command = program
+    .command('import')
+    .description('import a Balsa, Consul or etcd export, or JSON, YAML or .env settings; overwrites keys')
+    .argument('<file>', 'the file; - is standard input')
+    .addOption(new Option('--format <format>', 'file format; detected if omitted').choices(FORMATS))
+    .option('--prefix <p>', 'prepend this to every key, such as app/; required for settings')
+    .option('--dry-run', 'list the keys that would be created or updated, and write nothing')
+    .action(async (path: string, given: ImportOptions) => {
+      const tally: Tally = { keys: 0, changes: 0 }
+      try {
+        await withClient(command, invocation, async (call) => {
+          await importFile(path, given, call, tally)
+          const summary = given.dryRun
+            ? `dry run: ${tally.changes} of ${keyCount(tally.keys)} would change`
+            : `imported ${keyCount(tally.keys)}`
+          await write(invocation.context.stderr, `${summary}\n`)
+          return ExitCode.Ok
+        })
+      } catch (error) {
+        throw importError(error, sourceName(path), given.dryRun ? 0 : tally.keys, tally.failed)
+      }
+    })
+}
+
+async function importFile(path: string, given: ImportOptions, call: Call, tally: Tally): Promise<void> {
+  const { context } = call.invocation
+  const warn = (message: string): void =>
+    void write(context.stderr, `balsa: warning: ${sourceName(path)}: ${message}\n`)
+  using progress = given.dryRun ? undefined : showProgress(context.stderr, 'importing', 0)
+  let bytes = 0
+
+  async function send(batch: readonly Item[]): Promise<void> {
+    // If a key repeats, the later line wins, as if the lines were written one by one.
+    const items = [...new Map(batch.map((item) => [item.key.toString('latin1'), item])).values()]
+    try {
+      if (given.dryRun) tally.changes += await preview(items, call)
+      else await store(items, call)
+    } catch (error) {
+      if (batch.length === 1 || !isRefusal(error)) {
+        tally.failed = batch
+        throw error
+      }
+      // A refused request changes nothing. Halving it finds the line at fault, or a size that the cluster accepts.
+      const half = Math.ceil(batch.length / 2)
+      await send(batch.slice(0, half))
+      return await send(batch.slice(half))
+    }
+    tally.keys += batch.length
+    for (const item of batch) bytes += sizeOf(item)
+    progress?.at(bytes, tally.keys)
+  }
+
+  for await (const batch of batchesOf(readItems(path, given, context, warn))) await send(batch)
+}
+
+async function* batchesOf(items: AsyncIterable<Item>): AsyncGenerator<readonly Item[]> {
+  let batch: Item[] = []
+  let bytes = 0
+  for await (const item of items) {
+    if (batch.length === MAX_BATCH_KEYS || (batch.length > 0 && bytes + sizeOf(item) > MAX_BATCH_BYTES)) {
+      yield batch
+      batch = []
+      bytes = 0
+    }
+    batch.push(item)
+    bytes += sizeOf(item)
+  }
+  if (batch.length > 0) yield batch
+}
+
+async function store(items: readonly Item[], { client, options }: Call): Promise<void> {
+  if (items.some(({ ttlMs }) => ttlMs !== undefined)) {
+    const then = items.map(({ key, value, ttlMs }) => ({ put: key, value, ttlMs }))
+    await client.transaction({ then }, callOptions(options))
+  } else {
+    const pairs = items.map(({ key, value }) => [key, value] as const)
+    await client.putMany(pairs, callOptions(options))
+  }
+}
+
+/** Prints the items that differ from the store, and returns their number. */
+async function preview(items: readonly Item[], { client, options, invocation }: Call): Promise<number> {
+  const { stdout } = invocation.context
+  const keys = items.map(({ key }) => key)
+  const entries = await client.getMany(keys, callOptions(options))
+  const lines = items.flatMap(({ key, value, ttlMs }, index) => {
+    const entry = entries[index]
+    if (entry && value.equals(entry.value) && entry.lease === undefined && ttlMs === undefined) return []
+    const action = entry ? 'update' : 'create'
+    if (options.json) {
+      const encoding = isUtf8(key) && isUtf8(value) ? 'utf8' : 'base64'
+      return `${JSON.stringify({ action, key: key.toString(encoding), value: value.toString(encoding), encoding, ttlMs })}\n`
+    }
+    const fields = [key, value].map((bytes) => escapeField(display(bytes, 'utf8'), stdout))
+    return `${[action, ...fields, ...(ttlMs ? [`expires in ${ttlMs}ms`] : [])].join('\t')}\n`
+  })
+  await print(stdout, lines.join(''))
+  return lines.length
+}
+
+function isRefusal(error: unknown): boolean {
+  return error instanceof BalsaError && ['INVALID_ARGUMENT', 'PERMISSION_DENIED'].includes(error.code)
+}
+
+function importError(error: unknown, name: string, written: number, failed?: readonly Item[]): ImportError {
+  const progress = `${keyCount(written)} ${written === 1 ? 'was' : 'were'} already written`
+  if (error instanceof TextError) return new ImportError(`${name}: `, progress, new UsageError(error.message))
+  if (failed === undefined) return new ImportError('', progress, error)
+  const lines = failed.map(({ line }) => line)
+  const [first, last] = [Math.min(...lines), Math.max(...lines)]
+  const isUnknown = error instanceof BalsaError && error.outcomeUnknown
+  return new ImportError(
+    `${name}: ${first === last ? `line ${first}` : `lines ${first}-${last}`}: `,
+    isUnknown ? `${progress}, and possibly ${failed.length} more` : progress,
+    error,
+  )
+}
+
+function sizeOf({ key, value }: Item): number {
+  return key.length + value.length
+}
+
+function keyCount(count: number): string {
+  return `${count} ${count === 1 ? 'key' : 'keys'}`
+}

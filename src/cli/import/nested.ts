@@ -1,0 +1,156 @@
+import {
+  type Alias,
+  isAlias,
+  isMap,
+  isScalar,
+  isSeq,
+  LineCounter,
+  type Node,
+  parseAllDocuments,
+  visit,
+  type YAMLMap,
+} from 'yaml'
+import { type Item, lineError } from './item.ts'
+
+/** Aliases can form a cycle, or multiply a small file. */
+const MAX_DEPTH = 100
+const MAX_NODES = 1_000_000
+
+/** Tags that do not change the text of a value. */
+const PLAIN_TAG = /^(?:!|tag:yaml\.org,2002:(?:str|int|float|bool|null|timestamp|map|seq))$/
+
+/** Returns one item per leaf of a JSON document. Throws TextError. */
+export function jsonItems(text: string): Item[] {
+  const problem = syntaxProblem(text)
+  if (problem !== undefined) {
+    const line = text.slice(0, offsetOf(problem, text)).split('\n').length
+    throw lineError(line, `invalid JSON: ${problem.replaceAll(/\s+/g, ' ')}`)
+  }
+  // JSON is YAML, and that parser keeps what JSON.parse loses: positions, duplicate keys and the digits of numbers.
+  return yamlItems(text.replaceAll('\t', ' '))
+}
+
+/** Returns one item per leaf of a YAML document, with its path as the key. Throws TextError. */
+export function yamlItems(text: string): Item[] {
+  const lineCounter = new LineCounter()
+  const lineAt = (offset = 0): number => lineCounter.linePos(offset).line
+  const lineOf = (node: Node): number => lineAt(node.range?.[0])
+  // In the failsafe schema every scalar is a string, so 1.10 and no stay as they are.
+  const documents = parseAllDocuments(text, {
+    schema: 'failsafe',
+    resolveKnownTags: false,
+    uniqueKeys: false,
+    prettyErrors: false,
+    lineCounter,
+  })
+  const [error] = documents.flatMap(({ errors }) => errors)
+  if (error) throw lineError(lineAt(error.pos[0]), `invalid YAML: ${error.message}`)
+  const [root, second] = documents.flatMap(({ contents }) =>
+    contents === null || (isScalar(contents) && contents.source === '') ? [] : [contents],
+  )
+  if (root === undefined) return []
+  if (second) throw lineError(lineOf(second), 'a second YAML document starts here: import one at a time')
+  if (isScalar(root)) throw lineError(lineOf(root), 'expected names with values, not a single value')
+
+  const anchors = new Map<string, Node>()
+  const targets = new Map<Alias, Node | undefined>()
+  visit(root, {
+    Node(_, node, path) {
+      if (path.length > 2 * MAX_DEPTH) throw lineError(lineOf(node), 'nested too deeply')
+      if (node.tag && !PLAIN_TAG.test(node.tag)) throw lineError(lineOf(node), `unsupported tag ${node.tag}`)
+      if (isAlias(node)) targets.set(node, anchors.get(node.source))
+      else if (node.anchor) anchors.set(node.anchor, node)
+    },
+  })
+
+  let nodes = 0
+  function resolve(node: Node, depth: number): Node {
+    if (depth > MAX_DEPTH) throw lineError(lineOf(node), 'nested too deeply, or an alias refers to itself')
+    if (++nodes > MAX_NODES) throw lineError(lineOf(node), `more than ${MAX_NODES} names and values`)
+    if (!isAlias(node)) return node
+    const target = targets.get(node)
+    if (target === undefined) throw lineError(lineOf(node), `unknown alias *${node.source}`)
+    return target
+  }
+
+  /** A map's own fields override merged ones, and earlier merges override later ones. */
+  function fieldsOf(map: YAMLMap, depth: number): Map<string, Child> {
+    const own = new Map<string, Child>()
+    const merged = new Map<string, Child>()
+    for (const pair of map.items) {
+      const line = lineOf(pair.key as Node)
+      const key = resolve(pair.key as Node, depth)
+      const node = pair.value as Node | null
+      if (!isScalar(key)) throw lineError(line, 'a key must be a string; quote values such as {{ name }}')
+      if (key.source === '<<' && key.type === 'PLAIN') {
+        const value = node && resolve(node, depth)
+        for (const item of isSeq(value) ? value.items : [value]) {
+          const source = item && resolve(item as Node, depth)
+          if (!isMap(source)) throw lineError(line, '<< merges only maps')
+          for (const [name, child] of fieldsOf(source, depth + 1))
+            if (!merged.has(name)) merged.set(name, child)
+        }
+        continue
+      }
+      const name = key.source ?? ''
+      const earlier = own.get(name)
+      if (earlier) throw duplicate(name, line, earlier.line)
+      own.set(name, { node, line })
+    }
+    return new Map([...merged, ...own])
+  }
+
+  const items = new Map<string, Item>()
+  function walk(child: Child, path: readonly string[]): void {
+    const { line } = child
+    const node = child.node && resolve(child.node, path.length)
+    const children: [string, Child][] = isMap(node)
+      ? [...fieldsOf(node, path.length)]
+      : isSeq<Node>(node)
+        ? node.items.map((item, index) => [String(index), { node: item, line: lineOf(item) }])
+        : []
+    for (const [name, next] of children) walk(next, [...path, name])
+    if (children.length > 0 || path.length === 0) return
+
+    const key = path.join('/')
+    const value = isMap(node) ? '{}' : isSeq(node) ? '[]' : isScalar(node) ? (node.source ?? '') : ''
+    if (key === '') throw lineError(line, 'the key is empty')
+    if (!key.isWellFormed() || !value.isWellFormed()) throw lineError(line, 'unpaired surrogate in a string')
+    const earlier = items.get(key)
+    if (earlier) throw duplicate(key, line, earlier.line)
+    items.set(key, { key: Buffer.from(key), value: Buffer.from(value), line })
+  }
+  walk({ node: root, line: lineOf(root) }, [])
+  return [...items.values()]
+}
+
+interface Child {
+  readonly node: Node | null
+  readonly line: number
+}
+
+function duplicate(key: string, line: number, earlier: number): Error {
+  return lineError(line, `duplicate key ${JSON.stringify(key)}, first defined on line ${earlier}`)
+}
+
+function syntaxProblem(text: string): string | undefined {
+  try {
+    JSON.parse(text)
+    return undefined
+  } catch (error) {
+    return (error as Error).message
+  }
+}
+
+/** V8 gives no position for an unexpected token, so this searches for the shortest start of the text that has one. */
+function offsetOf(problem: string, text: string): number {
+  const position = / at position (\d+)/.exec(problem)?.[1]
+  if (position !== undefined) return Number(position)
+  let [low, high] = [0, text.trimEnd().length]
+  while (low < high) {
+    const middle = Math.floor((low + high) / 2)
+    if (syntaxProblem(text.slice(0, middle + 1))?.startsWith('Unexpected token')) high = middle
+    else low = middle + 1
+  }
+  return low
+}

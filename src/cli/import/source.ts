@@ -1,0 +1,111 @@
+import { basename } from 'node:path'
+import { JsonSplitter } from '../../json.ts'
+import type { CliContext } from '../context.ts'
+import { UsageError } from '../failure.ts'
+import { sourceName, textPieces } from '../text-input.ts'
+import { envItems } from './env.ts'
+import { type Item, lineError, type Warn } from './item.ts'
+import { isEnvelope, looksLikeRecord, recordItems } from './records.ts'
+
+/** The values of `--format`. */
+export const FORMATS = ['balsa', 'consul', 'etcd', 'json', 'yaml', 'env'] as const
+
+type SettingsFormat = 'json' | 'yaml' | 'env'
+
+/** The flags that determine how a file is read. */
+export interface SourceOptions {
+  readonly format?: (typeof FORMATS)[number]
+  readonly prefix?: string
+}
+
+/** Settings are parsed in memory. In characters. */
+const MAX_SETTINGS_LENGTH = 16 * 1024 * 1024
+
+const MAX_WARNINGS = 20
+
+/**
+ * Reads the keys in a file, or in standard input for `-`. Records are streamed; settings are checked before the first is returned.
+ * @throws TextError for a mistake in a line, UsageError if the file cannot be read
+ */
+export async function* readItems(
+  path: string,
+  { format: given, prefix }: SourceOptions,
+  context: CliContext,
+  report: (message: string) => void,
+): AsyncGenerator<Item> {
+  const warned = new Set<string>()
+  const warn: Warn = (line, message) => {
+    if (warned.has(message) || warned.size > MAX_WARNINGS) return
+    warned.add(message)
+    report(warned.size > MAX_WARNINGS ? 'further warnings are omitted' : `line ${line}: ${message}`)
+  }
+  const source = textPieces(path, context)
+  try {
+    const head: string[] = []
+    const format = given ?? (await detect(path, source, head))
+    const pieces = (async function* () {
+      yield* head
+      yield* source
+    })()
+    let items: AsyncIterable<Item> | Item[]
+    if (format === 'json' || format === 'yaml' || format === 'env') {
+      items = await settingsItems(pieces, format, warn)
+      if (prefix === undefined)
+        throw new UsageError(
+          `${sourceName(path)} contains settings: pass --prefix, such as --prefix app/, or --prefix "" for none`,
+        )
+    } else {
+      items = recordItems(pieces, format, warn)
+    }
+    const start = Buffer.from(prefix ?? '')
+    for await (const item of items) {
+      if (item.key.length === 0) throw lineError(item.line, 'the key is empty')
+      yield prefix ? { ...item, key: Buffer.concat([start, item.key]) } : item
+    }
+  } finally {
+    await source.return(undefined)
+  }
+}
+
+/** Returns undefined for records, whatever the file is called. Adds the text that it consumes to `head`. */
+async function detect(
+  path: string,
+  source: AsyncIterator<string>,
+  head: string[],
+): Promise<SettingsFormat | undefined> {
+  const format = formatOfName(basename(path).toLowerCase())
+  if (format === undefined) return undefined
+  const splitter = new JsonSplitter(isEnvelope)
+  for (;;) {
+    const next = await source.next()
+    if (!next.done) head.push(next.value)
+    const [first] = next.done ? splitter.end() : splitter.split(next.value)
+    if (first === undefined && !next.done) continue
+    if (first === undefined || looksLikeRecord(first.text)) return undefined
+    // An array is more likely a list of malformed records than settings.
+    return format === 'json' && head.join('').trimStart().startsWith('[') ? undefined : format
+  }
+}
+
+function formatOfName(name: string): SettingsFormat | undefined {
+  if (name.endsWith('.json')) return 'json'
+  if (/\.ya?ml$/.test(name)) return 'yaml'
+  return /^\.env\.|\.env$/.test(name) ? 'env' : undefined
+}
+
+async function settingsItems(
+  pieces: AsyncIterable<string>,
+  format: SettingsFormat,
+  warn: Warn,
+): Promise<Item[]> {
+  let text = ''
+  for await (const piece of pieces) {
+    text += piece
+    if (text.length > MAX_SETTINGS_LENGTH)
+      throw lineError(text.split('\n').length, 'settings are limited to 16 MiB: split the file')
+  }
+  text = text.replaceAll(/\r\n?/g, '\n')
+  if (format === 'env') return envItems(text, warn)
+  const { jsonItems, yamlItems } = await import('./nested.ts')
+  return format === 'json' ? jsonItems(text) : yamlItems(text)
+}
