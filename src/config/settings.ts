@@ -1,5 +1,5 @@
 import type { NodeId } from '../raft/types.ts'
-import { LARGEST_REQUEST_BYTES } from '../wire/message-size.ts'
+import { LARGEST_REQUEST_BYTES, MAX_VALUE_BYTES } from '../wire/message-size.ts'
 import { formatAddress, isWildcard, parseAddress } from './address.ts'
 import {
   bytes,
@@ -126,11 +126,20 @@ export const SETTINGS = Object.freeze({
   ),
   drainMs: milliseconds(0, 600_000, 'How long a stopping node keeps serving after it reports not ready.', 0),
   maxKeyBytes: bytes(64 * KIB, [1, MIB], 'Maximum key size.'),
-  maxValueBytes: bytes(1.5 * MIB, [1, LARGEST_REQUEST_BYTES], 'Maximum value size.'),
+  maxValueBytes: bytes(
+    1.5 * MIB,
+    [1, MAX_VALUE_BYTES],
+    'Maximum value size. If only `--max-request-bytes` is set, whatever fits that.',
+  ),
   maxRequestBytes: bytes(
     4 * MIB,
     [KIB, LARGEST_REQUEST_BYTES],
-    'Maximum request size. Must fit the largest key and value.',
+    'Maximum request size. Must fit the largest key and value. If not set, the etcd API is limited to `--max-value-bytes`.',
+  ),
+  maxTxnOps: count(
+    128,
+    10_000,
+    'Maximum number of conditions, or operations per branch, in a transaction of the etcd API.',
   ),
   maxWaitingProposals: count(
     65_536,

@@ -53,9 +53,10 @@ export function consoleHandler(parts: ConsoleParts): ConsoleHandler {
       return fail(response, { code: 'PERMISSION_DENIED', message: 'the request has no Origin header' })
     try {
       const caller = await callerOf(request, response, parts)
-      const refusal = WITHOUT_LOGIN.has(name)
-        ? undefined
-        : parts.replica.rights.refusalOf(caller.user, NOTHING)
+      const { standing, rights } = parts.replica
+      // Without the cluster's data, a node does not even know whether a login is needed.
+      const refusal =
+        standing.refusal ?? (WITHOUT_LOGIN.has(name) ? undefined : rights.refusalOf(caller.user, NOTHING))
       if (refusal !== undefined) throw toError(refusal, { write: false })
       send(response, 200, await method(await jsonOf(request, mostBytes), caller))
     } catch (error) {

@@ -110,6 +110,7 @@ export class WatchStream implements IncomingListener {
 
   async #create(request: WatchCreateRequest): Promise<void> {
     const { node, callers, form, method } = this.#parts
+    await node.whenServing()
     const range = keyRangeOf(request.key.length > 0 ? request : { ...request, key: Buffer.alloc(1) })
     const asked = callers.userOf(this.#stream)
     const user = asked instanceof Promise ? await asked : asked

@@ -5,7 +5,7 @@ import type { ReplicaView } from '../replica/replica.ts'
 import type { Server } from '../rpc/server.ts'
 import { noLeaderInWords } from '../services/cluster-service.ts'
 
-/** During a replay of the log, the node checks at this interval whether it has ended, in milliseconds. */
+/** While a node replays its log or catches up, it checks at this interval whether it has finished, in milliseconds. */
 const REPLAY_POLL_MS = 100
 
 /** One of the conditions that must hold, and its state in words. */
@@ -43,7 +43,7 @@ export class NodeHealth {
 
   /** The checks of readiness. If one fails, clients should use another node, and a restart does not help. */
   ready(): readonly HealthCheck[] {
-    const { leader, id, peers, term, toReplay } = this.#view()
+    const { leader, id, peers, term, toReplay, notServing } = this.#view()
     const runs = this.#stage === 'running'
     const leads = leader === id ? 'this node leads' : `${leader} leads`
     return [
@@ -57,8 +57,11 @@ export class NodeHealth {
       {
         name: 'state',
         etcdName: 'serializable_read',
-        passed: toReplay === 0,
-        words: toReplay === 0 ? 'it is loaded' : `${toReplay} entries of the log are still to be applied`,
+        passed: toReplay === 0 && notServing === undefined,
+        words:
+          toReplay === 0
+            ? (notServing ?? 'it is loaded')
+            : `${toReplay} entries of the log are still to be applied`,
       },
     ]
   }
@@ -83,7 +86,9 @@ export class NodeHealth {
   changed(): void {
     this.#tell('', this.#stage !== 'stopped')
     this.#tell('balsa.v1.Kv', this.isReady)
-    if (this.#polling || this.#stage !== 'running' || this.#view().toReplay === 0) return
+    if (this.#polling || this.#stage !== 'running') return
+    const { toReplay, leader, notServing } = this.#view()
+    if (toReplay === 0 && (notServing === undefined || leader === undefined)) return
     this.#polling = true
     this.#clock.after(REPLAY_POLL_MS, () => {
       this.#polling = false

@@ -131,7 +131,8 @@ export function addServices(parts: ServicesParts): {
     callers,
     replica,
     clock: systemClock(),
-    maxRequestBytes: config.maxValueBytes,
+    maxRequestBytes: config.maxEtcdRequestBytes ?? config.maxValueBytes,
+    maxTxnOps: config.maxTxnOps,
     async writeSnapshot(leastRevision, signal) {
       const { EtcdSnapshotWriter } = await import('../storage/etcd-snapshot/writer.ts')
       // A snapshot fails well before writes would be refused.

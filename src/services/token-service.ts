@@ -7,17 +7,22 @@ import { tokenFor } from '../wire/token.ts'
 import { issueTokenRequest, issueTokenResponse, type IssueTokenResponse } from '../wire/unary/rights.ts'
 import type { Callers } from './callers.ts'
 
+/** The users in force, and the reason if this node's are not the cluster's. */
+interface TokenSource {
+  readonly rights: Rights
+  readonly standing: { readonly refusal: ErrorDetail | undefined }
+}
+
 const DEFAULT_SECONDS = 12 * 3600
 export const MOST_TOKEN_SECONDS = 30 * 24 * 3600
 
 /**
  * `Kv.IssueToken`. Each node makes tokens without asking the others, from the users that it knows.
  *
- * @param source has the users in force
  * @param failed called with the reason if a call fails
  */
 export function tokenHandler(
-  source: { readonly rights: Rights },
+  source: TokenSource,
   callers: Pick<Callers, 'userOf' | 'expiryOf'>,
   failed: (why: ErrorDetail) => void,
 ): UnaryHandler {
@@ -32,11 +37,13 @@ export function tokenHandler(
 
 async function issue(
   call: UnaryCall,
-  source: { readonly rights: Rights },
+  source: TokenSource,
   callers: Pick<Callers, 'userOf' | 'expiryOf'>,
 ): Promise<IssueTokenResponse | ErrorDetail> {
   const seconds = wantedSeconds(call.request)
   if (typeof seconds === 'string') return invalid(seconds)
+  const { refusal } = source.standing
+  if (refusal !== undefined) return refusal
   // From before the check. If the password is changed meanwhile, the token must end with the old one.
   const { rights } = source
   // A node may do everything, but it is no user.

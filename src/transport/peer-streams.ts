@@ -8,7 +8,15 @@ import type { Peer, Refusal, TransportHandler } from './transport.ts'
 import type { Clock, Timer } from '../clock.ts'
 import type { IncomingListener, MessageStream, StreamStatus } from '../rpc/message-stream.ts'
 import { status, statusName } from '../rpc/status.ts'
-import { peerOf, findMismatch, helloTo, helloToStranger, type Expected, type LocalIdentity } from './hello.ts'
+import {
+  peerOf,
+  findMismatch,
+  helloTo,
+  helloToStranger,
+  isNonMember,
+  type Expected,
+  type LocalIdentity,
+} from './hello.ts'
 
 /** Messages are combined into one frame up to about this many bytes. */
 const FULL_FRAME_BYTES = 4 * 1024 * 1024
@@ -125,7 +133,7 @@ export class PeerStreams {
   part(id: NodeId): void {
     const known = this.options.peers.has(id)
     const reason = known ? `${id} has another address now` : `${id} is no member of the cluster any more`
-    this.#open.get(id)?.refuse({ reason })
+    this.#open.get(id)?.refuse({ reason, verdict: known ? 'none' : 'notMember' })
     this.#reported.delete(id)
   }
 
@@ -409,7 +417,10 @@ export class PeerStream implements IncomingListener {
     // A dialer keeps the id of the node that it dialled, because that is the one it cannot reach.
     this.#id ??= hello.from
     if (mismatch !== undefined) {
-      this.refuse({ reason: mismatch })
+      this.refuse({
+        reason: mismatch,
+        verdict: isNonMember(this.#self, hello, this.#expected) ? 'notMember' : 'none',
+      })
       return
     }
     if ((this.#expected.role === 'dialer') !== dials(this.#self.id, hello.from)) {

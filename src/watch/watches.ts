@@ -32,6 +32,8 @@ export interface WatchesParts {
   readonly clock: Clock
   /** True if this node knows a leader, so that it would hear of changes. */
   isCurrent(): boolean
+  /** False if this node lacks the cluster's data, or was removed. Then watches end, and their clients use another node. */
+  mayServe(): boolean
   /** The state cannot be read. Then the node must stop. */
   failed(error: unknown): void
 }
@@ -116,7 +118,8 @@ export class Watches {
       cursor: undefined,
     }
     this.#open.add(watcher)
-    if (!this.#dismiss(watcher, true)) this.#fallBehind(watcher)
+    if (!this.#parts.mayServe()) this.#end(watcher)
+    else if (!this.#dismiss(watcher, true)) this.#fallBehind(watcher)
     this.#timer ??= this.#parts.clock.after(PROGRESS_MS, this.#tellProgress)
     const live = this.#live
     const { state } = this.#parts
@@ -185,16 +188,19 @@ export class Watches {
   /** Ends all watches, because the node stops. Their clients go on at another one. */
   close(): void {
     this.#timer?.cancel()
-    for (const watcher of this.#open) {
-      watcher.sink.end()
-      this.#forget(watcher)
-    }
+    for (const watcher of this.#open) this.#end(watcher)
+  }
+
+  #end(watcher: Watcher): void {
+    watcher.sink.end()
+    this.#forget(watcher)
   }
 
   /** Tells those without news that there was none. A node that knows no leader is silent, so that they go elsewhere. */
   readonly #tellProgress = (): void => {
     this.#timer = undefined
     this.#pieces.clear()
+    if (!this.#parts.mayServe()) this.close()
     if (this.#open.size === 0) return
     this.#timer = this.#parts.clock.after(PROGRESS_MS, this.#tellProgress)
     // The client may always have other answers waiting. That must not hold up a watch for good.
@@ -223,8 +229,7 @@ export class Watches {
     const refusal = rights.refusalOf(sink.user, { read: [request], write: [] })
     if (refusal === undefined) return false
     if (isNew || sink.user !== undefined) sink.send(form.farewell(refusal))
-    sink.end()
-    this.#forget(watcher)
+    this.#end(watcher)
     return true
   }
 
@@ -287,8 +292,7 @@ export class Watches {
       this.#wait(watcher)
     } else if (lost !== undefined) {
       sink.send(form.farewell(lost))
-      sink.end()
-      this.#forget(watcher)
+      this.#end(watcher)
     } else {
       const piece = this.#pieceFor(watcher)
       watcher.from = piece.end

@@ -13,7 +13,7 @@ import {
 } from './codec.ts'
 
 /** The meaning of a refusal for a node beyond the stream that it ends. See Verdict in raft.proto. */
-export type Verdict = 'none' | 'olderCopy' | 'leftBehind' | 'withdrawn'
+export type Verdict = 'none' | 'olderCopy' | 'leftBehind' | 'withdrawn' | 'notMember'
 
 /** The first frame that each side sends on a peer stream. */
 export interface Hello {
@@ -90,7 +90,7 @@ export const hello: MessageType<Hello> = message<Hello>({
   refusal: [9, string],
   starts: [10, list(start, 'starts')],
   inMajority: [11, bool],
-  verdict: [12, oneWordOf(['none', 'olderCopy', 'leftBehind', 'withdrawn'], () => 'none')],
+  verdict: [12, oneWordOf(['none', 'olderCopy', 'leftBehind', 'withdrawn', 'notMember'], () => 'none')],
   isNew: [13, bool],
   peerAddress: [14, string],
   featureLevel: [15, uint],

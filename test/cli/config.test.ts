@@ -26,14 +26,26 @@ function problemsOf(sources: ConfigSources): string {
 describe('the configuration of a node', () => {
   it('needs nothing: a cluster of one node on this machine', () => {
     const { config, warnings } = resolveConfig({})
-    const { id, dataDir, listen, peerListen, advertise, peerAdvertise, peers, ...rest } = config
+    const {
+      id,
+      dataDir,
+      listen,
+      peerListen,
+      advertise,
+      peerAdvertise,
+      peers,
+      maxEtcdRequestBytes,
+      maxMixedKeyBytes,
+      ...rest
+    } = config
     assert.deepEqual([id, dataDir], ['n1', 'balsa-data/n1'])
     assert.deepEqual([listen, advertise], ['127.0.0.1:7001', '127.0.0.1:7001'])
     assert.deepEqual([peerListen, peerAdvertise], ['127.0.0.1:8001', '127.0.0.1:8001'])
     assert.deepEqual([...peers], [['n1', '127.0.0.1:8001']])
+    assert.deepEqual([maxEtcdRequestBytes, maxMixedKeyBytes], [undefined, 4096])
     for (const [key, value] of Object.entries(rest))
       assert.equal(value, SETTINGS[key as SettingKey].defaultValue, key)
-    assert.equal(Object.keys(config).length, SETTING_KEYS.length)
+    assert.equal(Object.keys(config).length, SETTING_KEYS.length + 2)
     assert.deepEqual(warnings, [])
     assert.ok(Object.isFrozen(config))
   })

@@ -193,12 +193,12 @@ describe('arguments', () => {
 
   it('takes no limits above what a node can be set to: what is larger would break the connection', () => {
     const cluster = new FakeCluster()
-    const most = 12 * MEBIBYTE
+    const most = 13 * MEBIBYTE
     for (const name of ['maxKeyBytes', 'maxValueBytes', 'maxRequestBytes']) {
       cluster.client({ limits: { [name]: most } })
       assert.throws(
         () => cluster.client({ limits: { [name]: most + 1 } }),
-        /from 1 to 12582912, not 12582913/,
+        /from 1 to 13631488, not 13631489/,
       )
     }
   })

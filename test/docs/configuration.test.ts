@@ -5,7 +5,6 @@ import { describe, it } from 'node:test'
 import { ClientSession } from '../../src/client/dispatch/session.ts'
 import { flagOf, SETTING_KEYS, SETTINGS, type SettingKey } from '../../src/config/settings.ts'
 import { environmentName } from '../../src/config/variables.ts'
-import { MOST_OPERATIONS } from '../../src/etcd/kv/txn.ts'
 import { KV_LIMITS } from '../../src/kv/limits.ts'
 import { MAX_RIGHTS_BYTES } from '../../src/kv/rights.ts'
 import { MOST_COMPARED_BYTES, MOST_COMPARED_KEYS } from '../../src/kv/transactions.ts'
@@ -81,12 +80,12 @@ describe('docs/configuration.md', () => {
     const limits: [what: RegExp, limit: string, change?: string][] = [
       [/^key$/, ...setting('maxKeyBytes', '1 MiB')],
       [/^value$/, ...setting('maxValueBytes', '12 MiB')],
-      [/^request,/, ...setting('maxRequestBytes', '12 MiB')],
+      [/^request,/, ...setting('maxRequestBytes', '13 MiB')],
       [/^keys per read/, count(MAX_REQUEST_ITEMS)],
       [/^keys compared by a transaction/, `${count(MOST_COMPARED_KEYS)}, or ${size(MOST_COMPARED_BYTES)}`],
       [/^transaction response/, `${count(DEFAULT_ANSWER_BYTES / 1024)} KiB`],
       [/^nested transactions/, `${MOST_LEVELS} levels`],
-      [/in the etcd API/, count(MOST_OPERATIONS)],
+      [/in the etcd API/, count(SETTINGS.maxTxnOps.defaultValue!), '`--max-txn-ops`, up to 10,000'],
       [/^fast write/, size(MAX_FAST_BYTES)],
       [/^writes in flight/, count(ClientSession.WINDOW)],
       [/^clients that write/, `${count(KV_LIMITS.maxSessions)} sessions`],

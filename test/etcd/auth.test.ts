@@ -21,7 +21,7 @@ describe("users of etcd's API", () => {
         return Promise.resolve('ann')
       },
     }
-    const node = { replica: { machine }, header: () => ({}) }
+    const node = { replica: { machine }, header: () => ({}), whenServing() {} }
     const { Authenticate } = authAnswers(node as unknown as EtcdNode, callers as unknown as Callers)
     const { token } = (await Authenticate!({ name: 'ann', password: 'p' } as never, {}, 0)) as {
       token: string

@@ -125,6 +125,7 @@ describe("streams of etcd's API", () => {
     const node = {
       ...{ clock: { after: () => ({ cancel() {} }) }, revision: 1, header: () => ({}), writeHeader() {} },
       replica: { machine: { rights, revision: 1 }, watches: { open } },
+      whenServing() {},
     } as unknown as EtcdNode
     let expiresAtMs = Date.now() + 60_000
     const callers = { userOf: () => 'ann', expiryOf: () => expiresAtMs }
@@ -163,6 +164,7 @@ describe("streams of etcd's API", () => {
       clock: { after: (ms: number, run: () => void) => void (ms < 100 && after.push(run)) },
       header: (revision?: number) => (revision !== undefined && told.push(revision), {}),
       replica: { machine, watches: { open } },
+      whenServing() {},
       writeHeader() {},
       get revision() {
         return machine.revision

@@ -217,7 +217,7 @@ it('a node without a majority lives but is not ready, and says why', async () =>
   try {
     assert.equal((await ask(node, '/livez')).status, 200)
     assert.equal((await ask(node, '/readyz/leader')).status, 503)
-    assert.equal((await ask(node, '/readyz/state')).status, 200)
+    assert.equal((await ask(node, '/readyz/state')).status, 503, 'it has never had any data')
     const { status, text } = await ask(node, '/readyz')
     assert.equal(status, 503)
     assert.match(text, /^\[-\]leader failed: no leader is known; 0 of 2 peers are connected$/m)

@@ -8,6 +8,7 @@ import { Callers } from '../../src/services/callers.ts'
 import { tokenHandler } from '../../src/services/token-service.ts'
 import { hashPassword } from '../../src/wire/rights.ts'
 import { tokenFor, userOfToken } from '../../src/wire/token.ts'
+import { type ErrorDetail, refusal } from '../../src/wire/error-detail.ts'
 import { issueTokenRequest, issueTokenResponse } from '../../src/wire/unary/rights.ts'
 
 const HOUR = 3600
@@ -19,6 +20,7 @@ function rightsOf(passwords: Readonly<Record<string, Uint8Array>>, enabled = tru
 
 /** A node that only makes tokens. */
 class Issuer {
+  standing: { refusal: ErrorDetail | undefined } = { refusal: undefined }
   rights: Rights
 
   constructor(rights: Rights) {
@@ -93,5 +95,11 @@ describe('a node that is asked for a token', () => {
     const issued = await asked
     assert.ok(typeof issued === 'object')
     assert.equal(issuer.userOf(issued.token), 'wrong')
+  })
+
+  it("is refused by a node without the cluster's data", async () => {
+    const issuer = new Issuer(Rights.NONE)
+    issuer.standing = { refusal: refusal('UNAVAILABLE', 'no data yet') }
+    assert.match((await issuer.ask({})) as string, /no data yet/)
   })
 })

@@ -31,6 +31,7 @@ class Setting implements AsyncDisposable {
   private constructor(replica: Replica) {
     this.replica = replica
     this.watches = new Watches({
+      mayServe: () => true,
       state: { machine: replica.machine },
       // Nothing here may need a second try at a later time.
       clock: { ...systemClock(), after: () => ({ cancel() {} }) },

@@ -54,6 +54,7 @@ class Setting {
   private constructor(replica: Replica) {
     this.replica = replica
     this.watches = new Watches({
+      mayServe: () => true,
       state: this,
       clock: this.clock,
       isCurrent: () => this.isCurrent,

@@ -126,6 +126,7 @@ const VERDICT = {
   olderCopy: 'OLDER_COPY',
   leftBehind: 'LEFT_BEHIND',
   withdrawn: 'WITHDRAWN',
+  notMember: 'NOT_MEMBER',
 }
 
 describe('frames between nodes', () => {

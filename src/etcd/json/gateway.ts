@@ -13,8 +13,8 @@ import { JsonCodec, JsonError } from './codec.ts'
 import type { IncomingListener } from '../../rpc/message-stream.ts'
 import type { EtcdStream } from '../calls.ts'
 
-/** The largest body of a request, in bytes: etcd's largest request as base64, with some room. */
-const MOST_BYTES = 4 * 1024 * 1024
+/** A request body of this size is read whatever the settings, in bytes. */
+const MIN_BODY_LIMIT = 4 * 1024 * 1024
 
 const JSON_TYPE = 'application/json'
 const TEXT_TYPE = 'text/plain; charset=utf-8'
@@ -53,14 +53,16 @@ export type JsonGateway = (path: string, request: PlainRequest, response: PlainR
 export function jsonGateway(services: EtcdServices): JsonGateway {
   const { protos, node } = services
   const codec = new JsonCodec(protos)
+  // Leaves room for base64, and for the names of the fields.
+  const maxBytes = Math.max(MIN_BODY_LIMIT, 2 * node.parts.maxRequestBytes + 1024 * node.parts.maxTxnOps)
   const routes = routesOf(protos)
 
   async function call(route: Route, request: PlainRequest, response: PlainResponse): Promise<void> {
     const caller = callerOf(request, response)
     const { method, requestType, responseType } = route
     try {
-      const text = await bodyOf(request, MOST_BYTES)
-      if (text === undefined) throw new JsonError(`the request has more than ${MOST_BYTES} bytes`)
+      const text = await bodyOf(request, maxBytes)
+      if (text === undefined) throw new JsonError(`the request has more than ${maxBytes} bytes`)
       // A client that could send several messages by gRPC can do so here, one after the other.
       const messages = method.requestStream
         ? codec.readAll(requestType, text)

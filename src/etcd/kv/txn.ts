@@ -5,9 +5,6 @@ import { errors } from '../errors.ts'
 import { leaseOfPut } from '../lease.ts'
 import { keyRangeOf, planOf, uint } from './ranges.ts'
 
-/** The most conditions, and the most steps of each branch: etcd's default. */
-export const MOST_OPERATIONS = 128
-
 /** The numbers of `CompareResult` and `CompareTarget`. */
 const RESULTS: readonly Comparison[] = ['equal', 'greater', 'less', 'notEqual']
 const TARGETS: readonly ConditionSubject[] = ['version', 'createRevision', 'modRevision', 'value', 'lease']
@@ -27,7 +24,7 @@ export function transactionOf(request: TxnRequest): Transaction {
 }
 
 /** Throws EtcdError if a transaction is too large. To be called before anything is read for it. */
-export function checkSizes({ compare, success, failure }: TxnRequest, most = MOST_OPERATIONS): void {
+export function checkSizes({ compare, success, failure }: TxnRequest, most: number): void {
   const count = Math.max(compare.length, success.length, failure.length)
   if (count > most) throw errors.tooManyOps
   for (const { request_txn: nested } of [...success, ...failure]) if (nested) checkSizes(nested, most - count)

@@ -249,6 +249,7 @@ export class Driven {
         applied: new AppliedLog(state),
         randomBytes: (count) => new Uint8Array(count),
         lineageChanged() {},
+        standing: { refusal: undefined },
         fastWrites: this.fastWrites,
         checkpointer: new Checkpointer({ machine }, store, this.clock, limits),
         transport: {

@@ -54,6 +54,7 @@ export class Fixture {
   /** n1 starts on what it remembers. */
   async restart(): Promise<void> {
     this.peers = new Peers(this.members, ELECTION_MS, {
+      standing: { connected() {}, leaderChanged() {}, rejected() {} },
       clock: this.clock,
       logger: { error: this.#log, info: this.#log },
       isNew: this.isNew,

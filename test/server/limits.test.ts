@@ -1,0 +1,69 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { BalsaClient } from '../../src/client/client.ts'
+import { Level } from '../../src/kv/feature-level.ts'
+import { allFeatures, LiveCluster, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
+import { temporaryFolder } from '../support/temporary-folder.ts'
+
+const MIB = 1024 * 1024
+
+/** Puts values of one size in a transaction, through the JSON gateway. Resolves to the error, if there is one. */
+async function putAll(
+  { clientAddress }: LiveNode,
+  count: number,
+  bytes: number,
+): Promise<string | undefined> {
+  const success = Array.from({ length: count }, (_, i) => ({
+    request_put: { key: btoa(`k${i}`), value: btoa('v'.repeat(bytes)) },
+  }))
+  const response = await fetch(`http://${clientAddress}/v3/kv/txn`, {
+    method: 'POST',
+    body: JSON.stringify({ success }),
+  })
+  return ((await response.json()) as { message?: string }).message
+}
+
+describe('the limits of requests', () => {
+  it("are etcd's in its API, until they are set", async () => {
+    await using usual = await startLiveNode()
+    await using raised = await startLiveNode({ maxRequestBytes: '6MiB', maxTxnOps: '200' })
+    for (const node of [usual, raised]) await allFeatures([node])
+    assert.match((await putAll(usual, 2, MIB))!, /request is too large/)
+    assert.match((await putAll(usual, 129, 1))!, /too many operations/)
+    assert.equal(await putAll(raised, 1, 5 * MIB), undefined)
+    assert.equal(await putAll(raised, 200, 1), undefined)
+    assert.match((await putAll(raised, 7, MIB))!, /request is too large/)
+    assert.match((await putAll(raised, 201, 1))!, /too many operations/)
+  })
+
+  it('allow the largest documented value, with a long key', async () => {
+    await using cluster = await LiveCluster.start(temporaryFolder(), 2, 'large', {
+      maxValueBytes: '12MiB',
+      electionMs: '1500',
+    })
+    const limits = { maxValueBytes: 12 * MIB, maxRequestBytes: 13 * MIB }
+    await using client = new BalsaClient({ endpoints: cluster.addresses, limits, timeoutMs: 60_000 })
+    const key = 'k'.repeat(60_000)
+    await client.put(key, Buffer.alloc(12 * MIB))
+    assert.equal((await client.get(key))?.value.length, 12 * MIB)
+  })
+
+  it('keep out keys that a member of the first release could not read', async () => {
+    const key = 'k'.repeat(4097)
+    await using node = await startLiveNode({}, undefined, Level.Rights)
+    await using client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 30_000 })
+    await client.put(key.slice(1), 'v'.repeat(5000))
+    const soon = { timeoutMs: 200 }
+    const writes = [
+      client.put(key, '', soon),
+      client.putMany([[key, '']], soon),
+      client.transaction({ then: [{ put: key, value: '' }] }, soon),
+    ]
+    await Promise.all(writes.map((write) => assert.rejects(write)))
+    assert.equal(await client.get(key), undefined)
+
+    await using raised = await startLiveNode({ maxKeyBytes: '8KiB' }, undefined, Level.Rights)
+    await using other = new BalsaClient({ endpoints: [raised.clientAddress], timeoutMs: 30_000 })
+    await other.put(key, '')
+  })
+})
