@@ -13,6 +13,7 @@ const NOT_BY_DEFAULT = [
   'test/campaigns/disk-faults/',
   'test/cluster/long/',
   'test/packages/',
+  'test/recorded/releases/',
   'examples/',
   'test/campaigns/maelstrom/workbench',
   'test/campaigns/sim/hanging-disk',

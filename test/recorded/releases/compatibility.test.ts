@@ -1,0 +1,50 @@
+import assert from 'node:assert/strict'
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { before, describe, it } from 'node:test'
+import { flagsOf, jsonShapes, Project, RELEASES, type Snapshot } from './release.ts'
+
+const ROOT = join(RELEASES, '../../..')
+
+/** Types that have changed incompatibly since a release. CHANGELOG.md must explain each of them. */
+const KNOWN_CONFLICTS: Readonly<Record<string, readonly string[]>> = {
+  '6a6adbf': [
+    // `ErrorCode` has more members.
+    ...['BalsaError.code', 'Watch.close', 'MirrorEvents'],
+    // These were internal.
+    ...['Watch.changed', 'Watch.isBehind', 'Watch.moved', 'Watch.failed'],
+    // Their results include the above.
+    ...['BalsaClient.watch', 'BalsaClient.mirror'],
+    // Their results no longer declare the protected method `leave`.
+    ...['BalsaClient.lock', 'BalsaClient.elect'],
+  ],
+}
+
+const missing = (recorded: readonly string[], current: readonly string[] = []) =>
+  recorded.filter((fact) => !current.includes(fact))
+
+for (const entry of readdirSync(RELEASES, { withFileTypes: true })) {
+  if (!entry.isDirectory()) continue
+  const release = entry.name
+  const snapshot = JSON.parse(readFileSync(join(RELEASES, release, 'snapshot.json'), 'utf8')) as Snapshot
+
+  describe(`compatibility with release ${release}`, () => {
+    let project: Project
+    before(() => void (project = new Project(ROOT, release)))
+
+    it('compiles and runs its sample program', async () =>
+      assert.deepEqual(await project.programErrors(), []))
+    it('keeps its exports', () => assert.deepEqual(missing(snapshot.exports, project.exports()), []))
+    it('keeps its types', () =>
+      assert.deepEqual(project.typeConflicts().sort(), (KNOWN_CONFLICTS[release] ?? []).toSorted()))
+    it('keeps its flags', async () => assert.deepEqual(missing(snapshot.flags, await flagsOf(ROOT)), []))
+
+    it('keeps its exit codes and --json fields', async () => {
+      const current = await jsonShapes(ROOT, Object.keys(snapshot.json))
+      const lost = Object.entries(snapshot.json).flatMap(([line, facts]) =>
+        missing(facts, current[line]).map((fact) => `${line}: ${fact}`),
+      )
+      assert.deepEqual(lost, [])
+    })
+  })
+}

@@ -1,0 +1,42 @@
+import assert from 'node:assert/strict'
+import { writeFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { generateDtsBundle } from 'dts-bundle-generator'
+import ts from 'typescript'
+import { COMMAND_LINES, flagsOf, jsonShapes, Project, RELEASES, type Snapshot } from './release.ts'
+
+// Records the public interface of a release for `compatibility.test.ts`. Write NAME/program.mts in this directory first, using
+// what is new in the release. Then:
+//
+//     git worktree add ../old RELEASE && (cd ../old && npm ci && npm run build)
+//     node --import ./scripts/lib/erase-types.mjs test/recorded/releases/record.ts ../old NAME
+
+const [directory, release] = process.argv.slice(2)
+if (directory === undefined || release === undefined) throw new Error('usage: record.ts DIRECTORY NAME')
+const root = resolve(directory)
+
+const [bundle = ''] = generateDtsBundle(
+  [{ filePath: join(root, 'dist/index.d.ts'), output: { noBanner: true } }],
+  {
+    preferredConfigPath: join(root, 'tsconfig.build.json'),
+  },
+)
+// Private fields would make each class incompatible with its successor.
+const source = ts.createSourceFile(
+  'types.d.mts',
+  bundle.replaceAll(/^\s*#private;\n/gm, ''),
+  ts.ScriptTarget.Latest,
+)
+writeFileSync(
+  join(RELEASES, release, 'types.d.mts'),
+  ts.createPrinter({ removeComments: true }).printFile(source),
+)
+
+const project = new Project(root, release)
+assert.deepEqual(await project.programErrors(), [], 'the sample program must work with its own release')
+const snapshot: Snapshot = {
+  exports: project.exports(),
+  flags: await flagsOf(root),
+  json: await jsonShapes(root, COMMAND_LINES),
+}
+writeFileSync(join(RELEASES, release, 'snapshot.json'), `${JSON.stringify(snapshot, undefined, 2)}\n`)

@@ -1,0 +1,258 @@
+import { execFile, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { fileURLToPath, pathToFileURL } from 'node:url'
+import { promisify } from 'node:util'
+import { Command } from 'commander'
+import ts from 'typescript'
+import type { Invocation } from '../../../src/cli/context.ts'
+import type { addGlobalOptions } from '../../../src/cli/global-options.ts'
+import { reservePorts } from '../../support/ports.ts'
+import { temporaryFolder } from '../../support/temporary-folder.ts'
+
+/** The directory that has a subdirectory of test data for each release. */
+export const RELEASES = fileURLToPath(new URL('.', import.meta.url))
+
+/** Lists of facts about a release. Later releases may add facts, but must keep these. */
+export interface Snapshot {
+  /** The names that each module of the package exports. */
+  readonly exports: string[]
+  /** Commands, aliases and flags. */
+  readonly flags: string[]
+  /** For each command line, its exit code and the type of each field that it prints with `--json`. */
+  readonly json: Record<string, string[]>
+}
+
+/** Run in this order on a new node. Arguments are separated by spaces. */
+export const COMMAND_LINES = [
+  'put k/a 1',
+  'put k/a 2 k/b/c 3',
+  'get k/a',
+  'get k/a k/missing',
+  'get --prefix k/',
+  'history k/a',
+  'ls k/',
+  'count k/',
+  'cas k/a 2 3',
+  'cas k/a 2 4',
+  'transaction {"then":[{"get":"k/a"},{"put":"k/d","value":"1"},{"scan":{"prefix":"k/"}},{"delete":"k/b/c"}]}',
+  'copy k/ l/',
+  'move l/ m/',
+  'delete k/d',
+  'delete k/d',
+  'delete --prefix m/',
+  'compact 2',
+  'get k/a --revision 1',
+  'role add web',
+  'user add ann secret',
+  'role',
+  'user',
+  'members',
+  'health',
+  'status',
+  'put',
+].map((line, i) => `${i + 1}: ${line}`)
+
+/** Fields that come and go with the age of the node. */
+const TRANSIENT = /\.activity\b/
+
+/** The environment without the settings of whoever runs this. */
+const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(BALSA|OTEL)_/.test(name)))
+
+/** Runs Node.js, and returns its exit code and output. */
+async function runNode(...args: string[]): Promise<{ code: unknown; stdout: string; stderr: string }> {
+  const done = promisify(execFile)(process.execPath, args, { env, timeout: 120_000 })
+  return done.then(
+    (output) => ({ code: 0, ...output }),
+    (error: { code: unknown; stdout: string; stderr: string }) => error,
+  )
+}
+
+/** Runs a one-node cluster of the build in `root` for the duration of `use`. */
+async function withNode<T>(root: string, use: (endpoint: string) => Promise<T>): Promise<T> {
+  const [endpoint, peer] = (await reservePorts(2)).map((port) => `127.0.0.1:${port}`)
+  const flags = ['--data', temporaryFolder(), '--listen', endpoint!, '--peer-listen', peer!]
+  const node = spawn(process.execPath, [join(root, 'dist/cli/main.js'), 'serve', ...flags], {
+    env,
+    stdio: 'ignore',
+    timeout: 300_000,
+  })
+  const exited = once(node, 'exit')
+  try {
+    return await use(endpoint!)
+  } finally {
+    node.kill('SIGKILL')
+    await exited
+  }
+}
+
+/** Runs command lines with the build in `root`. See `Snapshot.json`. */
+export function jsonShapes(root: string, lines: readonly string[]): Promise<Snapshot['json']> {
+  return withNode(root, async (endpoint) => {
+    const balsa = [join(root, 'dist/cli/main.js'), '--endpoints', endpoint, '--time-out', '30s', '--json']
+    const shapes: Snapshot['json'] = {}
+    for (const line of lines) {
+      const { code, stdout, stderr } = await runNode(...balsa, ...line.split(' ').slice(1))
+      const fields = [...shapeOf(parse(stdout), 'stdout'), ...shapeOf(parse(stderr), 'stderr')]
+      shapes[line] = [`exit code ${String(code)}`, ...new Set(fields.filter((each) => !TRANSIENT.test(each)))]
+    }
+    return shapes
+  })
+}
+
+/** Parses one JSON document, or one per line. Skips other lines. */
+function parse(text: string): unknown[] {
+  try {
+    return [JSON.parse(text)]
+  } catch {
+    return text.includes('\n') ? text.split('\n').flatMap(parse) : []
+  }
+}
+
+function shapeOf(value: unknown, path: string): string[] {
+  if (Array.isArray(value)) return value.flatMap((each) => shapeOf(each, `${path}[]`))
+  if (value === null) return [`${path}: null`]
+  if (typeof value !== 'object') return [`${path}: ${typeof value}`]
+  return Object.entries(value).flatMap(([name, each]) => shapeOf(each, `${path}.${name}`))
+}
+
+/** Lists the commands and flags of the build in `root`, including hidden ones. */
+export async function flagsOf(root: string): Promise<string[]> {
+  const load = async <T>(file: string) =>
+    (await import(pathToFileURL(join(root, 'dist/cli', file)).href)) as T
+  type Add = (program: Command, invocation: Invocation) => void
+  const { COMMANDS } = await load<{ COMMANDS: Add[] | Record<string, () => Promise<Add>> }>('program.js')
+  const global = await load<{ addGlobalOptions: typeof addGlobalOptions }>('global-options.js')
+  const program = new Command('balsa')
+  global.addGlobalOptions(program)
+  // 6a6adbf loads all commands up front.
+  const adds = Array.isArray(COMMANDS)
+    ? COMMANDS
+    : await Promise.all(Object.values(COMMANDS).map((it) => it()))
+  for (const add of adds) add(program, { context: { env: {} } } as Invocation)
+
+  const list = (command: Command, path: string): string[] => [
+    ...[command.name(), ...command.aliases()].map((name) => path + name),
+    ...command.options.flatMap(({ short, long, required, argChoices }) =>
+      [short ?? [], long ?? []]
+        .flat()
+        .flatMap((flag) => (argChoices ?? [required ? 'VALUE' : '']).map((value) => `${flag} ${value}`))
+        .map((usage) => `${path}${command.name()} ${usage}`.trimEnd()),
+    ),
+    ...command.commands.flatMap((each) => list(each, `${path}${command.name()} `)),
+  ]
+  return list(program, '')
+}
+
+/** The sample program and recorded declarations of a release, compiled in a project that depends on a build. */
+export class Project {
+  readonly #directory = temporaryFolder()
+  readonly #root: string
+  readonly #modules: string[]
+  readonly #program: ts.Program
+
+  constructor(root: string, release: string) {
+    this.#root = root
+    mkdirSync(this.#path('node_modules'))
+    symlinkSync(root, this.#path('node_modules/balsa'), 'junction')
+    symlinkSync(join(RELEASES, '../../../node_modules/@types'), this.#path('node_modules/@types'), 'junction')
+    const { exports } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { exports: object }
+    this.#modules = Object.keys(exports).flatMap((path) =>
+      path.endsWith('.json') ? [] : `balsa${path.slice(1)}`,
+    )
+    writeFileSync(this.#path('modules.d.mts'), this.#modules.map((name) => `import '${name}'\n`).join(''))
+    const files = ['program.mts', 'types.d.mts']
+    for (const file of files) copyFileSync(join(RELEASES, release, file), this.#path(file))
+    this.#program = ts.createProgram(
+      [...files, 'modules.d.mts'].map((file) => this.#path(file)),
+      {
+        strict: true,
+        noUncheckedIndexedAccess: true,
+        skipLibCheck: true,
+        module: ts.ModuleKind.NodeNext,
+        target: ts.ScriptTarget.ES2023,
+        lib: ['lib.esnext.d.ts'],
+        types: ['node'],
+        typeRoots: [this.#path('node_modules/@types')],
+      },
+    )
+  }
+
+  /** Compiles and runs the sample program. Returns the compiler's errors and those of the run. */
+  async programErrors(): Promise<string[]> {
+    const source = this.#source('program.mts')
+    const errors = ts.getPreEmitDiagnostics(this.#program, source)
+    this.#program.emit(source)
+    const { code, stderr } = await withNode(this.#root, (at) => runNode(this.#path('program.mjs'), at))
+    const host = ts.createCompilerHost({})
+    return [...errors.map((each) => ts.formatDiagnostic(each, host)), ...(code === 0 ? [] : [stderr])]
+  }
+
+  /** See `Snapshot.exports`. */
+  exports(): string[] {
+    return this.#modules.flatMap((module) => this.#exportsOf(module).map(({ name }) => `${module}: ${name}`))
+  }
+
+  /**
+   * Compares the build's types for `balsa` with the recorded ones. Values and the members of classes must fit where the old
+   * ones did. Other types must keep their fields, and may only get wider or narrower; the methods decide which of the two.
+   */
+  typeConflicts(): string[] {
+    const checker = this.#program.getTypeChecker()
+    const fits = (from: ts.Type, to: ts.Type) => checker.isTypeAssignableTo(from, to)
+    const resolve = (it: ts.Symbol) => (it.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(it) : it)
+    const current = new Map(this.#exportsOf('balsa').map((each) => [each.name, resolve(each)]))
+    const recorded = checker.getExportsOfModule(checker.getSymbolAtLocation(this.#source('types.d.mts'))!)
+    return recorded.flatMap((exported) => {
+      const [{ name }, old, now] = [exported, resolve(exported), current.get(exported.name)]
+      // Missing exports are found by `exports`.
+      if (now === undefined) return []
+      const isClass = (old.flags & ts.SymbolFlags.Class) !== 0
+      if (old.flags & ts.SymbolFlags.Value && !isClass)
+        return fits(checker.getTypeOfSymbol(now), checker.getTypeOfSymbol(old)) ? [] : [name]
+      const [before, after] = [checker.getDeclaredTypeOfSymbol(old), checker.getDeclaredTypeOfSymbol(now)]
+      // The type parameters of two declarations are unrelated, so only the sample programs can check generic types.
+      const isGeneric =
+        ts.getEffectiveTypeParameterDeclarations(old.declarations![0] as ts.ClassDeclaration).length > 0
+      const isCompatible = (from: ts.Type, to: ts.Type) => isGeneric || fits(from, to)
+      const members = before
+        .getProperties()
+        .filter(isOwnAndPublic)
+        .filter((member) => {
+          const kept = after.getProperties().find(({ name }) => withoutId(name) === withoutId(member.name))
+          return (
+            !kept ||
+            (isClass && !isCompatible(checker.getTypeOfSymbol(kept), checker.getTypeOfSymbol(member)))
+          )
+        })
+      if (members.length > 0) return members.map((member) => `${name}.${withoutId(member.name)}`)
+      return isClass || isCompatible(before, after) || fits(after, before) ? [] : [name]
+    })
+  }
+
+  #exportsOf(module: string): ts.Symbol[] {
+    const checker = this.#program.getTypeChecker()
+    const statement = this.#source('modules.d.mts').statements[this.#modules.indexOf(module)]
+    const { moduleSpecifier } = statement as ts.ImportDeclaration
+    return checker.getExportsOfModule(checker.getSymbolAtLocation(moduleSpecifier)!)
+  }
+
+  #source(file: string): ts.SourceFile {
+    return this.#program.getSourceFile(this.#path(file))!
+  }
+
+  #path(file: string): string {
+    return join(this.#directory, file)
+  }
+}
+
+function isOwnAndPublic({ declarations: [declaration] = [] }: ts.Symbol): boolean {
+  if (!declaration?.getSourceFile().fileName.endsWith('/types.d.mts')) return false
+  return !(ts.getCombinedModifierFlags(declaration) & ts.ModifierFlags.NonPublicAccessibilityModifier)
+}
+
+/** TypeScript appends a number to the names of members such as `Symbol.dispose`. */
+function withoutId(name: string): string {
+  return name.replace(/@\d+$/, '')
+}
