@@ -11,7 +11,7 @@ it('lets a default give way to the one setting that was given', () => {
     ['maxRequestBytes', '1539KiB', { maxKeyBytes: 4096, maxValueBytes: 1535 * 1024 }],
     ['maxRequestBytes', '1KiB', { maxKeyBytes: 512, maxValueBytes: 512 }],
     ['maxValueBytes', '8MiB', { maxKeyBytes: 65_536, maxRequestBytes: 8 * MIB + 65_536 }],
-    ['maxValueBytes', '12287KiB', { maxKeyBytes: 1024, maxRequestBytes: 12 * MIB }],
+    ['maxValueBytes', '12MiB', { maxKeyBytes: 65_536, maxRequestBytes: 12 * MIB + 65_536 }],
     ['maxKeyBytes', '1MiB', { maxValueBytes: 1.5 * MIB, maxRequestBytes: 4 * MIB }],
     ['maxWaitingBytes', '1MiB', { maxRequestBytes: MIB, maxValueBytes: MIB - 4096 }],
     ['maxUnwrittenBytes', '1MiB', { checkpointBytes: MIB }],
@@ -36,7 +36,6 @@ it('refuses two settings that do not fit each other', () => {
       { maxValueBytes: '4MiB', maxKeyBytes: '4KiB', maxRequestBytes: '4MiB' },
       /--max-request-bytes .*at least 4198400/,
     ],
-    [{ maxValueBytes: '12MiB' }, /--max-value-bytes 12582912 do not fit into one request.*at most 12582912/],
     [{ maxWaitingBytes: '1MiB', maxRequestBytes: '2MiB' }, /--max-waiting-bytes .*one request/],
     [{ maxUnwrittenBytes: '1MiB', checkpointBytes: '2MiB' }, /--max-unwritten-bytes .*--checkpoint-bytes/],
   ]

@@ -36,6 +36,7 @@ class Site implements AsyncDisposable {
     this.#node = await startLiveNode({ data: this.data, listen: this.address, clusterName: this.#name })
     this.client = new BalsaClient({ endpoints: [this.address], timeoutMs: 30_000 })
     await allFeatures([this.#node])
+    await until('a leader', async () => (await this.client.status()).leader !== null)
   }
 
   /** Runs a command, and returns its exit code followed by its output. */

@@ -77,7 +77,7 @@ describe('the store of a node', () => {
     const taken: Operation[] = [transaction(8), { type: 'revokeLease', lease: 2n ** 63n - 1n }]
     for (const operation of taken) assert.deepEqual(logged(operation), operation)
     const refused: [Operation, RegExp][] = [
-      [transaction(9), /at most 8 deep/],
+      [transaction(9), /at most 8 levels deep/],
       [{ type: 'revokeLease', lease: 2n ** 63n }, /at most 2\^63 - 1/],
       [{ type: 'put', key, value: key, lease: -1n }, /cannot be encoded/],
     ]

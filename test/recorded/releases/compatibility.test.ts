@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { before, describe, it } from 'node:test'
+import { setUp } from '../../../scripts/lib/setup.mjs'
 import { flagsOf, jsonShapes, Project, RELEASES, type Snapshot } from './release.ts'
 
 const ROOT = join(RELEASES, '../../..')
@@ -19,6 +20,9 @@ const KNOWN_CONFLICTS: Readonly<Record<string, readonly string[]>> = {
     ...['BalsaClient.lock', 'BalsaClient.elect'],
   ],
 }
+
+// Packages ship bundled declarations, which export more names than those that `npm test` builds.
+assert.ok(await setUp(ROOT, { types: true }))
 
 const missing = (recorded: readonly string[], current: readonly string[] = []) =>
   recorded.filter((fact) => !current.includes(fact))
