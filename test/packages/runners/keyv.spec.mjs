@@ -63,6 +63,16 @@ it('refuses a second Keyv 5 on one adapter, but not a second Keyv 6', () => {
   for (const namespace of ['a', 'b']) new Keyv6({ store: six, namespace })
 })
 
+it('refuses to clear an adapter that a second Keyv 5 has taken over', async () => {
+  const store = new KeyvBalsa(client, { prefix: 'shared/' })
+  const first = new Keyv({ store, namespace: 'a' })
+  await first.set('key', 1)
+  const second = new Keyv({ store, namespace: 'b' })
+  await second.set('key', 2)
+  await expect(store.clear()).rejects.toThrow(/its own/)
+  expect(await second.get('key')).toBe(2)
+})
+
 it('refuses wrong arguments', () => {
   expect(() => new KeyvBalsa(cluster.endpoints)).toThrow(/needs a client/)
   expect(() => new KeyvBalsa(client, { prefix: '' })).toThrow(/not empty/)
