@@ -114,6 +114,8 @@ describe('two of three nodes that lose their disks', () => {
         one!.crash(false)
         two!.crash(false)
         if (!thirdRuns) three!.crash(false)
+        // Messages that they sent before must not count as those of the empty disks.
+        calm.pass(20 * world.plan.latencyMs)
         for (const node of [one!, two!]) node.startOnOlderCopy(empty)
         calm.pass(10 * world.plan.electionMs)
         three!.start()

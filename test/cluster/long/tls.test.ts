@@ -28,6 +28,8 @@ describe('TLS under load', () => {
     const certificates = await ClusterCertificates.create()
     const tls = await certificates.client('ann')
     await using cluster = await TestCluster.start({ tls, flags: certificates.flags })
+    // The first election may take more than one term.
+    const term = await cluster.term()
     const writer = new Writer(cluster.client(), { prefix: 'r', inFlight: 32 })
     for (let round = 0; round < 3; round++) {
       await writer.more(100)
@@ -45,7 +47,7 @@ describe('TLS under load', () => {
     await writer.more(100)
     await writer.stop()
     assert.deepEqual([writer.failed, writer.unknown], [[], []])
-    assert.equal(await cluster.term(), 1)
+    assert.equal(await cluster.term(), term)
   })
 
   it('keeps its leader through 2,000 handshakes, half of them at once', async () => {
