@@ -31,7 +31,7 @@ interface JobQueue {
 }
 
 const { name, seed, endpoints, recipes } = JSON.parse(process.argv[2]!) as Part
-const { work } = (await import(pathToFileURL(join(recipes, 'A job queue.ts')).href)) as JobQueue
+const { work } = (await import(pathToFileURL(join(recipes, 'Job queue.ts')).href)) as JobQueue
 const dice = Dice.of(seed, name)
 const client = new PromptClient({ endpoints })
 const stop = new AbortController()
