@@ -1,0 +1,268 @@
+// A program that prints the function calls of single requests as JSON, for call-budget.test.ts. It needs its own process,
+// because coverage names files only if they are not bundled.
+import { Session } from 'node:inspector'
+import { pino } from 'pino'
+import type { Clock } from '../../../src/clock.ts'
+import { resolveConfig } from '../../../src/config/config.ts'
+import { RecordingNode } from '../../../src/console/raft/recorder.ts'
+import { etcdServices, type EtcdServices } from '../../../src/etcd/services.ts'
+import { Diagnosis } from '../../../src/replica/diagnosis/diagnosis.ts'
+import { SlowLog } from '../../../src/replica/diagnosis/slow-log.ts'
+import { loadReplica } from '../../../src/replica/loading.ts'
+import { Replica } from '../../../src/replica/replica.ts'
+import { Callers } from '../../../src/services/callers.ts'
+import { transferAtLeader } from '../../../src/services/cluster-service.ts'
+import { membersAtLeader } from '../../../src/services/members-service.ts'
+import { StreamTransport } from '../../../src/transport/stream-transport.ts'
+import { Writer } from '../../../src/wire/protobuf.ts'
+import { clientAddress, peerAddress } from '../../campaigns/sim/engine/addresses.ts'
+import { Dice } from '../../campaigns/sim/engine/dice.ts'
+import { SimulatedDisk, soundDisk } from '../../campaigns/sim/engine/disk.ts'
+import { Events } from '../../campaigns/sim/engine/events.ts'
+import { outsidePromises } from '../../campaigns/sim/engine/microtasks.ts'
+import { Network } from '../../campaigns/sim/engine/network.ts'
+import { Process } from '../../campaigns/sim/engine/process.ts'
+
+/** Numbers of calls, by `path/below/src.ts function`. */
+export type Calls = Record<string, number>
+
+/** The calls that one request causes at the leader, and at the follower that has more of them. */
+export type RequestCalls = Record<'leader' | 'follower', Calls>
+
+const IDS = ['n1', 'n2', 'n3']
+const SOURCES = new URL('../../../src/', import.meta.url).href
+
+/** Fixed, so that the order of events does not depend on chance. Each node's disk is this much slower than the previous one's. */
+const NETWORK_MS = 0.1
+const SYNC_MS = 0.5
+
+/** Long enough for a request and everything it causes, and short enough for three between two heartbeats. */
+const REQUEST_MS = 20
+
+interface Node {
+  readonly id: string
+  readonly replica: Replica
+  readonly etcd: EtcdServices
+}
+
+/** Assembles the parts that a request passes through, as src/server/node.ts does, with the default settings. */
+async function startNode(process: Process, clock: Clock, disk: SimulatedDisk): Promise<Node> {
+  const id = process.name
+  const logger = pino({ level: 'silent' })
+  const peers = new Map(IDS.map((peer) => [peer, peerAddress(peer)]))
+  const config = { ...resolveConfig({}).config, id, peers }
+  const loaded = await loadReplica(config, {
+    disk: disk.mount(process),
+    clock,
+    logger,
+    drawIncarnation: () => 1,
+  })
+  const { identity } = loaded.directory
+  const { clusterId, incarnation } = identity
+  const transport = new StreamTransport({
+    self: { id, incarnation, clientAddress: clientAddress(id) },
+    clusterId,
+    electionMs: config.electionMs,
+    logger,
+    dial: network.dialer(process, config.electionMs),
+    peers: loaded.members.others,
+    clock,
+    random: () => 0.5,
+  })
+  const replica = new Replica(config, loaded, {
+    transport,
+    logger,
+    clientAddress: clientAddress(id),
+    clock,
+    diagnosis: new Diagnosis({ id, clock, cpuMs: () => 0, log: new SlowLog(logger, clock, config.slowMs) }),
+    seed: IDS.indexOf(id),
+    newCore: (options, initial) => new RecordingNode(options, initial, () => clock.now()),
+  })
+  const callers = new Callers(replica)
+  const forwarder = { unary: unexpected }
+  const etcd = etcdServices({
+    id,
+    clusterId,
+    ways: { store: replica.store, applied: replica.applied, callers, forwarder, clock },
+    atLeader: {
+      members: membersAtLeader(replica, callers, identity),
+      transfer: transferAtLeader(replica, callers),
+    },
+    callers,
+    replica,
+    clock,
+    maxRequestBytes: config.maxValueBytes,
+    maxTxnOps: config.maxTxnOps,
+    writeSnapshot: unexpected,
+    tls: { clients: false, nodes: false },
+  })
+  network.listen(peerAddress(id), process, transport.streamHandlers)
+  await replica.start(peerAddress(id))
+  return { id, replica, etcd }
+}
+
+function unexpected(): never {
+  throw new Error('a request left the plain path')
+}
+
+/** Reads V8's precise coverage whenever another node starts to run, which attributes each call to one node. */
+class CallCounter {
+  readonly #session = new Session()
+  #calls: Map<string, Calls> | undefined
+  #running = ''
+
+  constructor() {
+    this.#session.connect()
+    this.#session.post('Profiler.enable')
+    this.#session.post('Profiler.startPreciseCoverage', { callCount: true, detailed: false })
+  }
+
+  /** Returns the calls of each node during `work`. */
+  count(work: () => void): Map<string, Calls> {
+    this.#collect()
+    const calls = (this.#calls = new Map(IDS.map((id): [string, Calls] => [id, {}])))
+    work()
+    this.#collect()
+    this.#calls = undefined
+    return calls
+  }
+
+  switchTo(id: string): void {
+    if (this.#calls !== undefined && id !== this.#running) this.#collect()
+    this.#running = id
+  }
+
+  add(name: string, count: number): void {
+    const calls = this.#calls?.get(this.#running)
+    if (calls !== undefined) calls[name] = (calls[name] ?? 0) + count
+  }
+
+  /** A session in the same thread responds synchronously. Reading the counters resets them. */
+  #collect(): void {
+    this.#session.post('Profiler.takePreciseCoverage', (error, coverage) => {
+      if (error !== null) throw error
+      for (const { url, functions } of coverage.result) {
+        if (!url.startsWith(SOURCES) || url.startsWith(`${SOURCES}rpc/`)) continue
+        for (const { functionName, ranges } of functions) {
+          const { count } = ranges[0]!
+          if (count > 0) this.add(`${url.slice(SOURCES.length)} ${functionName || '(anonymous)'}`, count)
+        }
+      }
+    })
+  }
+}
+
+class CountedProcess extends Process {
+  /** Its timers go through `deliver`, like all other events. Reads count as the calls of the system clock would. */
+  readonly countedClock: Clock = {
+    now: () => {
+      counter.add('clock.ts now', 1)
+      return this.clock.now()
+    },
+    after: (milliseconds, run) => this.clock.after(milliseconds, () => this.deliver(run)),
+    soon: (run) => this.clock.soon(run),
+    timeOfDay: () => this.clock.timeOfDay(),
+  }
+
+  override deliver(run: () => void): void {
+    counter.switchTo(this.name)
+    super.deliver(run)
+  }
+}
+
+class SteadyNetwork extends Network {
+  override delay(): number {
+    return this.latencyMs
+  }
+}
+
+const ignore = (): void => {}
+const counter = new CallCounter()
+const events = new Events()
+const network = new SteadyNetwork(events, new Dice(1), NETWORK_MS, { delivered: ignore, lost: ignore })
+
+function runFor(milliseconds: number): void {
+  const end = events.now + milliseconds
+  while (events.next(end));
+}
+
+function startCluster(): Node[] {
+  const nodes: Node[] = []
+  IDS.forEach((id, i) => {
+    const process = new CountedProcess(id, events)
+    const temper = soundDisk(SYNC_MS * (i + 1), SYNC_MS * (i + 1))
+    const disk = new SimulatedDisk(events, new Dice(1), temper, {
+      written: ignore,
+      did: ignore,
+      crashed: ignore,
+    })
+    events.after(
+      0,
+      () => void startNode(process, process.countedClock, disk).then((node) => nodes.push(node)),
+    )
+  })
+  runFor(3000)
+  return nodes
+}
+
+/** Calls a method of etcd's KV service, and lets everything finish that this causes. */
+function send(node: Node, method: string, request: Uint8Array): void {
+  const path = `/etcdserverpb.KV/${method}`
+  let isAnswered = false
+  events.after(0, () => {
+    counter.switchTo(node.id)
+    node.etcd.unary.get(path)!({
+      path,
+      request,
+      forwarded: false,
+      deadline: Infinity,
+      congested: false,
+      answer: () => void (isAnswered = true),
+      fail({ details }) {
+        throw new Error(`${method} failed: ${details}`)
+      },
+      whenCancelled: ignore,
+    })
+  })
+  runFor(REQUEST_MS)
+  if (!isAnswered) throw new Error(`${method} got no response`)
+}
+
+/** Takes the median of three requests: one may coincide with a heartbeat, and the next then has no tick to catch up on. */
+function measure(nodes: readonly Node[], target: Node, method: string, request: Uint8Array): RequestCalls {
+  send(target, method, request) // The first one creates the key.
+  const runs = [1, 2, 3].map(() => counter.count(() => send(target, method, request)))
+  const totalOf = (run: Map<string, Calls>): number => total(...run.values())
+  const calls = runs.sort((a, b) => totalOf(a) - totalOf(b))[1]!
+  const followers = nodes.filter((node) => !isLeader(node)).map(({ id }) => calls.get(id)!)
+  return {
+    leader: calls.get(nodes.find(isLeader)!.id)!,
+    follower: followers.sort((a, b) => total(b) - total(a))[0]!,
+  }
+}
+
+function total(...calls: Calls[]): number {
+  return calls.flatMap((of) => Object.values(of)).reduce((sum, count) => sum + count, 0)
+}
+
+function isLeader({ replica }: Node): boolean {
+  return replica.status.role === 'leader'
+}
+
+/** A message with these bytes in the fields from 1 on. */
+function encode(...fields: Uint8Array[]): Uint8Array {
+  const writer = new Writer()
+  fields.forEach((bytes, i) => writer.bytes(i + 1, bytes))
+  return writer.finish()
+}
+
+const results = await outsidePromises(() => {
+  const nodes = startCluster()
+  const leader = nodes.find(isLeader)!
+  const key = Buffer.from('key')
+  return {
+    put: measure(nodes, leader, 'Put', encode(key, Buffer.alloc(256, 'v'))),
+    get: measure(nodes, leader, 'Range', encode(key)),
+  }
+})
+console.log(JSON.stringify(results))
