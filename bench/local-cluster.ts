@@ -39,13 +39,21 @@ export interface LocalCluster extends AsyncDisposable {
   readonly tls?: ClientCertificates | undefined
 }
 
-export interface LocalClusterOptions {
+/** Which Balsa runs, and how. */
+export interface Build {
+  /** The program; this checkout's by default. */
+  readonly cli?: string
+  /** Further environment variables of the nodes, such as BALSA_WRITE_MODE. */
+  readonly env?: Readonly<Record<string, string>>
+  /** Flags for Node.js, which `cluster start` passes on to the nodes. */
+  readonly nodeFlags?: readonly string[]
+}
+
+export interface LocalClusterOptions extends Build {
   /** A directory that holds such a cluster already, or shall; a new one by default, which goes at the end. */
   readonly dir?: string | undefined
   /** The lowest client port to try. */
   readonly basePort?: number | undefined
-  /** Further environment variables of the nodes, such as BALSA_WRITE_MODE. */
-  readonly env?: Readonly<Record<string, string>>
   /** True: TLS on both ports of each node, with certificates for nodes and clients. */
   readonly tls?: boolean
 }
@@ -60,9 +68,11 @@ export async function startLocalCluster(
   const basePort = await freeBasePort(options.basePort ?? BASE_PORT, nodes, PEER_PORT_OFFSET)
   const args = ['cluster', 'start', '--nodes', `${nodes}`, '--dir', dir, '--base-port', `${basePort}`]
   if (options.tls) args.push('--tls')
-  const child = spawn(process.env.BALSA_NODE ?? process.execPath, [CLI, ...args], {
+  const { cli = CLI, nodeFlags = [] } = options
+  const env = { ...process.env, ...options.env }
+  const child = spawn(env.BALSA_NODE ?? process.execPath, [...nodeFlags, cli, ...args], {
     stdio: ['ignore', 'pipe', 'pipe'],
-    env: { ...process.env, ...options.env },
+    env,
   })
   try {
     await ready(child)
@@ -101,10 +111,11 @@ function ready(child: ChildProcess): Promise<void> {
   return new Promise((resolve, reject) => {
     const read = (chunk: Buffer): void => {
       printed += chunk.toString()
-      if (printed.includes('ready')) resolve()
+      if (/\bready\b/.test(printed)) resolve()
     }
     child.stdout!.on('data', read)
     child.stderr!.on('data', read)
+    child.once('error', reject)
     child.once('exit', (code) => reject(new Error(`the cluster ended with code ${code}:\n${printed}`)))
   })
 }

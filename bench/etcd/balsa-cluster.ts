@@ -1,12 +1,23 @@
 import { spawn, type ChildProcess } from 'node:child_process'
 import { BalsaClient } from '../../src/index.ts'
-import { endProcess, startLocalCluster, type LocalCluster, type LocalNode } from '../local-cluster.ts'
+import {
+  endProcess,
+  startLocalCluster,
+  type Build,
+  type LocalCluster,
+  type LocalNode,
+} from '../local-cluster.ts'
 import { eventually, keyName, type Api, type Member, type Pair, type System } from './system.ts'
 import { methodsOf } from './unary.ts'
 
 /** Three nodes as `balsa cluster start` starts them, data in `dir` or in a folder that goes at the end. */
-export async function startBalsa(dir?: string, fromPort?: number, api: Api = 'balsa'): Promise<BalsaCluster> {
-  return new BalsaCluster(await startLocalCluster(3, { dir, basePort: fromPort }), api)
+export async function startBalsa(
+  dir?: string,
+  fromPort?: number,
+  api: Api = 'balsa',
+  build: Build = {},
+): Promise<BalsaCluster> {
+  return new BalsaCluster(await startLocalCluster(3, { ...build, dir, basePort: fromPort }), api)
 }
 
 /** Our side of the comparison. */
@@ -57,6 +68,13 @@ export class BalsaCluster implements System {
       const { leader, nodes } = await this.#client.status()
       const found = nodes.find(({ id, role, reachable }) => id === leader && reachable && role === 'leader')
       return this.members().find(({ id }) => id === found?.id)
+    })
+  }
+
+  term(): Promise<number> {
+    return eventually(async () => {
+      const { leader, nodes } = await this.#client.status()
+      return nodes.find(({ id, role }) => id === leader && role === 'leader')?.term ?? undefined
     })
   }
 

@@ -15,6 +15,7 @@ const TIMING = ['--heartbeat-interval', '100', '--election-timeout', '1000']
 interface Status {
   readonly header: { readonly memberId: string }
   readonly leader: string
+  readonly raftTerm: string
 }
 
 interface Answer {
@@ -84,6 +85,11 @@ class EtcdCluster implements System {
       }
       return undefined
     })
+  }
+
+  async term(): Promise<number> {
+    const { client } = this.#memberOf(await this.leader())
+    return Number((await client.call<Status>(this.#maintenance.Status!, {})).raftTerm)
   }
 
   async revision(): Promise<number> {

@@ -39,6 +39,8 @@ export interface UnaryLoad {
   readonly messages: readonly Uint8Array[]
   /** Over all processes. At least as many as there are messages. */
   readonly inFlight: number
+  /** Per process, each with an equal share of its calls in flight. One by default. */
+  readonly connections?: number | undefined
   readonly seconds: number
   /** For bodies and logs. */
   readonly dir: string
@@ -106,7 +108,7 @@ export function merge(
   }
 }
 
-/** Runs one h2load for each message, all at once, one connection each. */
+/** Runs one h2load for each message, all at the same time. */
 export async function unaryLoad(load: UnaryLoad): Promise<UnaryResult> {
   const each = load.messages.length
   const runs = load.messages.map((message, i) => {
@@ -130,8 +132,10 @@ async function runOne(
 ): Promise<{ summary: Summary; answers: LoggedAnswer[] }> {
   await writeFile(`${file}.body`, grpcFrame(message))
   await rm(`${file}.log`, { force: true })
+  const { connections = 1 } = load
   const args = [
-    ...['--clients', '1', '--max-concurrent-streams', `${inFlight}`, '--duration', `${load.seconds}`],
+    ...['--clients', `${connections}`, '--max-concurrent-streams', `${inFlight / connections}`],
+    ...['--duration', `${load.seconds}`],
     ...['--data', `${file}.body`, '--log-file', `${file}.log`],
     ...['--header', 'content-type: application/grpc', '--header', 'te: trailers'],
     `http://${load.address}${load.path}`,

@@ -5,6 +5,8 @@ import { Command } from 'commander'
 import { RANGE_KEYS } from '../workload.ts'
 import { listOf, oneOf, wholeNumber } from '../values.ts'
 import { startBalsa, type BalsaCluster } from './balsa-cluster.ts'
+import { addContestant, BASELINE, THIS_CHECKOUT, type Contestant } from './contestants.ts'
+import { duel, DUEL_PARTS, type DuelOptions, type DuelPart } from './duel.ts'
 import { startEtcd } from './etcd-cluster.ts'
 import { HARMS, silenceOf, type Harm } from './gap.ts'
 import { libraryRun, settle, unaryRun, type Op, type Run } from './pairs.ts'
@@ -20,7 +22,9 @@ import {
   throughputPlot,
   watchTable,
 } from './report.ts'
+import { Scoreboard } from './scoreboard.ts'
 import { fill, type Api, type System } from './system.ts'
+import { ROLES, type Role } from './target.ts'
 
 const PARTS = ['a', 'b', 'c', 'd', 'e'] as const
 
@@ -28,6 +32,12 @@ type Part = (typeof PARTS)[number]
 
 interface Options {
   readonly parts: readonly Part[]
+  readonly duel?: true | readonly DuelPart[]
+  readonly contestant?: readonly Contestant[]
+  readonly roles: readonly Role[]
+  readonly wait: number
+  readonly rounds: number
+  readonly warmCalls: number
   readonly ops: readonly Op[]
   readonly inFlight: readonly number[]
   readonly pairs: number
@@ -52,7 +62,8 @@ const program = new Command('bench:etcd')
     'Balsa beside etcd on this machine, three nodes each, alternating. The parts: (a) unary calls, both under ' +
       "h2load; (b) Balsa's client library, whose calls share messages, against the best that etcd did in (a), whose " +
       'calls each are a request of their own; (c) the time without service after kill -9 of the leader, or after ' +
-      'a transfer of its leadership; (d) watchers of one prefix at one node; (e) single calls on a quiet cluster.',
+      'a transfer of its leadership; (d) watchers of one prefix at one node; (e) transactions, locks, ranges and events on a ' +
+      'quiet cluster. --duel instead compares etcd, this checkout and other builds in one Markdown table.',
   )
   .option('--parts <list>', `which of ${PARTS.join(', ')}`, listOf(oneOf<Part>(PARTS)), [...PARTS])
   .option(
@@ -82,11 +93,53 @@ const program = new Command('bench:etcd')
   .option('--dir <folder>', 'where both put their data: on a disk, not in memory', tmpdir())
   .option('--plot <file>', 'a picture of the throughput besides (SVG)')
   .option('--json', 'one JSON object instead of tables')
-  .action(main)
+  .option(
+    '--duel [list]',
+    'run the duel, or some of its parts: cold and warm (quiet puts and gets), serial (one put at a time), load ' +
+      "(64 in flight), list (the leader's CPU time). Its defaults are --pairs 3 --seconds 2 --warm-up 1",
+    listOf(oneOf<DuelPart>(DUEL_PARTS)),
+  )
+  .option(
+    '--contestant <build>',
+    'add a built checkout to the duel, as "[LABEL=]DIRECTORY [VARIABLE=value]... [--node-flag]..." (repeatable)',
+    addContestant,
+  )
+  .option('--roles <list>', 'the nodes that the duel calls', listOf(oneOf<Role>(ROLES)), [...ROLES])
+  .option('--wait <s>', "seconds from the start to the duel's cold calls", wholeNumber, 60)
+  .option('--rounds <n>', "timed calls per cell of the duel's quiet rows", wholeNumber, 60)
+  .option('--warm-calls <n>', "puts, and as many gets, before the duel's warm calls", wholeNumber, 2000)
+  .action((options: Options) => main(options, duelOf(options)))
 
 await program.parseAsync()
 
-async function main(options: Options): Promise<void> {
+/** The settings of the duel, or undefined if it was not requested. */
+function duelOf(options: Options): DuelOptions | undefined {
+  const { duel: parts = true, contestant = [], roles } = options
+  if (options.duel === undefined && contestant.length === 0) return undefined
+  for (const [part, role] of [
+    ['serial', 'leader'],
+    ['list', 'follower'],
+  ] as const) {
+    if (parts !== true && parts.includes(part) && !roles.includes(role)) {
+      program.error(`error: --duel ${part} needs "${role}" in --roles`)
+    }
+  }
+  return {
+    ...options,
+    parts: parts === true ? DUEL_PARTS : parts,
+    roles: ROLES.filter((role) => roles.includes(role)),
+    contestants: [THIS_CHECKOUT, ...contestant],
+    runs: isGiven('pairs') ? options.pairs : 3,
+    seconds: isGiven('seconds') ? options.seconds : 2,
+    warmUp: isGiven('warmUp') ? options.warmUp : 1,
+  }
+}
+
+function isGiven(option: keyof Options): boolean {
+  return program.getOptionValueSource(option) === 'cli'
+}
+
+async function main(options: Options, duelOptions: DuelOptions | undefined): Promise<void> {
   const problem = await missing(options.dir)
   if (problem !== undefined) {
     console.error(problem)
@@ -96,8 +149,11 @@ async function main(options: Options): Promise<void> {
   const interruption = new AbortController()
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => interruption.abort())
   const results: Results = { runs: [], silences: { etcd: [], balsa: [] }, watches: [], quiet: [] }
+  const scores =
+    duelOptions && new Scoreboard([BASELINE, ...duelOptions.contestants.map(({ label }) => label)])
   try {
-    await measure(options, results, interruption.signal)
+    if (scores) await duel(duelOptions, scores, interruption.signal, say)
+    if (!scores || isGiven('parts')) await measure(options, results, interruption.signal)
   } catch (error) {
     // What was measured until then is printed, and both clusters have ended.
     if (!interruption.signal.aborted) {
@@ -105,7 +161,7 @@ async function main(options: Options): Promise<void> {
       process.exitCode = 1
     }
   }
-  await print(options, results)
+  await print(options, results, scores)
 }
 
 interface Results {
@@ -209,16 +265,21 @@ async function measurePair(
   }
 }
 
-async function print(options: Options, { runs, silences, watches, quiet }: Results): Promise<void> {
+async function print(
+  options: Options,
+  { runs, silences, watches, quiet }: Results,
+  scores: Scoreboard | undefined,
+): Promise<void> {
   if (options.plot !== undefined && runs.length > 0) await writeFile(options.plot, throughputPlot(runs))
   const ratios = ratiosOf(runs)
   if (options.json) {
     const node = process.version
     const { seconds, warmUp, keys, valueBytes, processes } = options
     const settings = { node, seconds, warmUp, keys, valueBytes, processes }
-    console.log(JSON.stringify({ ratios, silences, watches, quiet, runs, settings }))
+    console.log(JSON.stringify({ ratios, silences, watches, quiet, runs, settings, duel: scores }))
     return
   }
+  if (scores) console.log(scores.toMarkdown())
   if (runs.length > 0) {
     console.log(ratioTable(ratios))
     console.log(

@@ -5,7 +5,7 @@ import { untilQuiet, usageOf } from '../processes.ts'
 import type { BalsaCluster } from './balsa-cluster.ts'
 import { unaryLoad, type UnaryResult } from './h2load.ts'
 import { RANGE_KEYS } from '../workload.ts'
-import { keyName, type System } from './system.ts'
+import { keyName, type Member, type System } from './system.ts'
 
 /** What one system did at one number in flight, and what its leader used for it. */
 export interface Run {
@@ -34,15 +34,19 @@ export interface RunOptions {
   readonly warmUp: number
   readonly seconds: number
   readonly dir: string
-  /** How many h2load processes, of one connection and one key each. */
+  /** How many h2load processes, of one key each. */
   readonly processes: number
+  /** Per h2load process. One by default. */
+  readonly connections?: number
+  /** The node that h2load calls. The leader by default. */
+  readonly member?: Member
 }
 
 export type Op = 'put' | 'get' | 'range'
 
 type Measured = Omit<UnaryResult, 'p999' | 'dataBytes'>
 
-/** Runs h2load against the leader. @throws Error where the answers do not add up */
+/** Runs h2load against one node. @throws Error where the answers do not add up */
 export async function unaryRun(
   system: System,
   op: Op,
@@ -54,8 +58,15 @@ export async function unaryRun(
   const messages = Array.from({ length: Math.min(options.processes, inFlight) }, () =>
     method.requestSerialize(requestOf(system, op, options)),
   )
-  const { address } = await system.leader()
-  const load = { address, path: method.path, messages, inFlight, dir: options.dir }
+  const { address } = options.member ?? (await system.leader())
+  const load = {
+    address,
+    path: method.path,
+    messages,
+    inFlight,
+    connections: options.connections,
+    dir: options.dir,
+  }
   if (options.warmUp > 0) await unaryLoad({ ...load, seconds: options.warmUp })
   return observed(system, { pair, op, inFlight, load: 'unary' }, async () => {
     const result = await unaryLoad({ ...load, seconds: options.seconds })

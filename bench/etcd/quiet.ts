@@ -6,21 +6,18 @@ import { percentileOf } from '../statistics.ts'
 import { keyName, type Member, type System } from './system.ts'
 import { methodsOf, UnaryClient } from './unary.ts'
 
-/** The times of single calls on a cluster that does nothing else, and its needs meanwhile. */
+/** The times of single calls on a cluster that does nothing else, and the memory it needs. */
 export interface QuietResult {
   readonly system: string
   /** By the name of the call and the role of the member, in milliseconds. */
   readonly calls: Readonly<Record<string, { readonly median: number; readonly p95: number }>>
   /** The leader's own memory, right after the keys were written. */
   readonly leaderBytes: number
-  /** Of a core, in percent, the mean of the nodes while nobody calls them. */
-  readonly idleCpuPercent: number
 }
 
 const ROUNDS = 25
 /** The pause between the puts of a steady trickle, in milliseconds. */
 const TRICKLE_MS = 10
-const IDLE_MS = 10_000
 const PREFIX = 'quiet/'
 const KEY = Buffer.from(`${PREFIX}key`)
 
@@ -41,7 +38,8 @@ export async function measureQuiet(system: System): Promise<Omit<QuietResult, 'l
   const members = system.members()
   const callAs = (role: string, member: Member): Promise<void> => {
     const next = members[(members.findIndex(({ id }) => id === member.id) + 1) % members.length]!
-    return callMember(member, next, (call, milliseconds) => {
+    // The duel times plain puts and gets at the other roles.
+    return callMember(member, next, role === 'new leader', (call, milliseconds) => {
       const name = `${role}: ${call}`
       times.set(name, [...(times.get(name) ?? []), milliseconds])
     })
@@ -56,16 +54,13 @@ export async function measureQuiet(system: System): Promise<Omit<QuietResult, 'l
     const sorted = all.toSorted((a, b) => a - b)
     return [name, { median: percentileOf(sorted, 50), p95: percentileOf(sorted, 95) }] as const
   })
-  return {
-    system: system.name,
-    calls: Object.fromEntries(calls),
-    idleCpuPercent: await idleCpuPercent(members),
-  }
+  return { system: system.name, calls: Object.fromEntries(calls) }
 }
 
 async function callMember(
   member: Member,
   other: Member,
+  withPutAndGet: boolean,
   note: (name: string, milliseconds: number) => void,
 ): Promise<void> {
   using client = new UnaryClient(member.address)
@@ -92,10 +87,12 @@ async function callMember(
   for (let round = 0; round < ROUNDS; round++) {
     const created = Buffer.from(`${PREFIX}${lease}/${round}`)
     const missing = { key: created, target: 'CREATE', createRevision: 0 }
-    await pause()
-    await time('put', kv.Put!, { key: KEY, value: KEY })
-    await pause()
-    await time('get', kv.Range!, { key: KEY })
+    if (withPutAndGet) {
+      await pause()
+      await time('put', kv.Put!, { key: KEY, value: KEY })
+      await pause()
+      await time('get', kv.Range!, { key: KEY })
+    }
     await pause()
     await time('create if absent', kv.Txn!, {
       compare: [missing],
@@ -116,14 +113,6 @@ async function callMember(
 /** As people and controllers ask: after a while, at no steady rate. */
 function pause(): Promise<void> {
   return sleep(20 + Math.random() * 130)
-}
-
-async function idleCpuPercent(members: readonly Member[]): Promise<number> {
-  const used = (): number => members.reduce((sum, { pid }) => sum + (usageOf(pid)?.cpuMs ?? 0), 0)
-  await sleep(1000)
-  const before = used()
-  await sleep(IDLE_MS)
-  return ((used() - before) / members.length / IDLE_MS) * 100
 }
 
 /** Watches the key at one member, and knows when each revision came. */

@@ -158,7 +158,7 @@ export function watchTable(results: readonly WatchBenchResult[]): string {
   return table.toString()
 }
 
-/** Single calls on a quiet cluster, one row each, and what the cluster needs meanwhile. Medians over the pairs. */
+/** Single calls on a quiet cluster, one row each, and the leader's memory. Medians over the pairs. */
 export function quietTable(results: readonly QuietResult[]): string {
   const systems = [...new Set(results.map(({ system }) => system))]
   const table = newTable(['a quiet cluster', ...systems.flatMap((system) => [system, 'p95'])])
@@ -171,11 +171,8 @@ export function quietTable(results: readonly QuietResult[]): string {
     ])
     table.push([`${name}, ms`, ...cells])
   }
-  const needs = (name: string, pick: (result: QuietResult) => number): void => {
-    table.push([name, ...systems.flatMap((system) => [median(system, pick), ''])])
-  }
-  needs('idle node, % of a core', ({ idleCpuPercent }) => idleCpuPercent)
-  needs('leader right after writing, MB', ({ leaderBytes }) => leaderBytes / 1e6)
+  const memory = systems.flatMap((system) => [median(system, ({ leaderBytes }) => leaderBytes / 1e6), ''])
+  table.push(['leader right after writing, MB', ...memory])
   return table.toString()
 }
 

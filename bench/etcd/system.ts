@@ -27,6 +27,8 @@ export interface System extends AsyncDisposable {
   readonly members: () => readonly Member[]
   /** The member that says of itself that it leads; waits for one. */
   readonly leader: () => Promise<Member>
+  /** The leader's Raft term; waits for a leader. */
+  readonly term: () => Promise<number>
   /** The store's revision, by a linearizable read of one key. It grows by one with every put. */
   readonly revision: () => Promise<number>
   /** Puts many keys at once. */

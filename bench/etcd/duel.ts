@@ -1,0 +1,272 @@
+import { mkdtemp, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { Etcd3 } from 'etcd3'
+import { usageOf } from '../processes.ts'
+import { RANGE_KEYS } from '../workload.ts'
+import { startBalsa } from './balsa-cluster.ts'
+import { BASELINE, type Contestant } from './contestants.ts'
+import { startEtcd } from './etcd-cluster.ts'
+import { settle, unaryRun, type Op } from './pairs.ts'
+import type { Scoreboard } from './scoreboard.ts'
+import { fill, type System } from './system.ts'
+import { Target, type Role } from './target.ts'
+
+/** The parts of the duel, in the order in which they run. */
+export const DUEL_PARTS = Object.freeze(['cold', 'warm', 'serial', 'load', 'list'] as const)
+
+/** One of {@link DUEL_PARTS}. */
+export type DuelPart = (typeof DUEL_PARTS)[number]
+
+/** What the duel measures, and for how long. Times are in seconds. */
+export interface DuelOptions {
+  readonly parts: readonly DuelPart[]
+  readonly roles: readonly Role[]
+  /** All but etcd. */
+  readonly contestants: readonly Contestant[]
+  /** The minimum age of a cluster at its first cold call. */
+  readonly wait: number
+  /** The number of timed puts, and of timed gets, per quiet measurement. */
+  readonly rounds: number
+  /** The number of puts, and of gets, before the warm measurement. */
+  readonly warmCalls: number
+  /** The number of h2load runs per contestant and row. */
+  readonly runs: number
+  readonly seconds: number
+  readonly warmUp: number
+  readonly valueBytes: number
+  readonly basePort: number
+  readonly etcdBasePort: number
+  readonly dir: string
+}
+
+interface Context extends DuelOptions {
+  readonly scores: Scoreboard
+  readonly signal: AbortSignal
+  readonly say: (text: string) => void
+}
+
+const AT = Object.freeze({ leader: 'at the leader', follower: 'at a follower' })
+const IN_FLIGHT = 64
+const CONNECTIONS = 8
+const LOAD_KEYS = 100
+/** The fewest keys among which `unaryRun` finds a full range. */
+const LIST_KEYS = 10_000
+const LIST_BYTES = 500_000
+/** Idle CPU is measured over this much of the end of the wait. */
+const IDLE_MS = 10_000
+
+/**
+ * Measures etcd and builds of Balsa in turns through etcd's API, so that the machine's noise hits all alike. Every
+ * contestant has one cluster per role, because calls at a follower would warm the leader's code, and vice versa.
+ * @throws if a cluster fails or the signal is aborted; `scores` keeps what was measured until then
+ */
+export async function duel(
+  options: DuelOptions,
+  scores: Scoreboard,
+  signal: AbortSignal,
+  say: (text: string) => void,
+): Promise<void> {
+  const dir = await mkdtemp(join(options.dir, 'balsa-duel-'))
+  const began = performance.now()
+  const progress = (text: string): void =>
+    say(`[${Math.round((performance.now() - began) / 1000)} s] ${text}`)
+  const context = { ...options, dir, scores, signal, say: progress }
+  const systems: System[] = []
+  try {
+    await measure(context, await startAll(context, systems))
+  } finally {
+    await Promise.allSettled(systems.map(async (system) => system[Symbol.asyncDispose]()))
+    await rm(dir, { recursive: true, force: true })
+  }
+}
+
+/** The items, starting with another one in each round. */
+export function rotated<T>(items: readonly T[], round: number): T[] {
+  const first = round % items.length
+  return [...items.slice(first), ...items.slice(0, first)]
+}
+
+/** Starts one cluster at a time: a node's warm-up has a time limit, so it does less on a busy machine. */
+async function startAll(context: Context, systems: System[]): Promise<Target[]> {
+  const targets: Target[] = []
+  for (const [round, role] of context.roles.entries()) {
+    for (const contestant of rotated([undefined, ...context.contestants], round)) {
+      context.signal.throwIfAborted()
+      const label = contestant?.label ?? BASELINE
+      context.say(`starting ${label} for calls ${AT[role]}`)
+      const dir = join(context.dir, `${systems.length}`)
+      const began = performance.now()
+      const system = contestant
+        ? await startBalsa(dir, context.basePort, 'etcd', contestant)
+        : await startEtcd(dir, context.etcdBasePort)
+      systems.push(system)
+      await system.leader()
+      context.scores.add('Start of three nodes, with the election (ms)', label, performance.now() - began)
+      targets.push(await Target.of(label, role, system))
+    }
+  }
+  return targets
+}
+
+async function measure(context: Context, all: readonly Target[]): Promise<void> {
+  const { parts, roles, wait, warmCalls } = context
+  const at = (role: Role): Target[] => all.filter((target) => target.role === role)
+  if (parts.includes('cold')) {
+    context.say(`waiting until the clusters are ${wait} s old`)
+    await Promise.all(at(roles[0]!).map((target) => measureIdle(context, target)))
+    for (const role of roles) {
+      await sleepUntil(context, at(role).at(-1)!.startedAt + wait * 1000)
+      await measureQuiet(context, at(role), `${AT[role]}, ${wait} s after start`, 1)
+    }
+  }
+  for (const role of parts.includes('warm') ? roles : []) {
+    const when = `${AT[role]}, after ${warmCalls.toLocaleString('en-US')} calls`
+    await measureQuiet(context, at(role), when, warmCalls)
+  }
+  if (parts.includes('serial')) {
+    await measureLoad(context, at('leader'), 'One put at a time, back to back (per second)', 'put', 1)
+  }
+  for (const role of parts.includes('load') ? roles : []) {
+    for (const { system } of at(role)) await fill(system, LOAD_KEYS, context.valueBytes)
+    for (const op of ['put', 'get'] as const) {
+      const row = `${op === 'put' ? 'Puts' : 'Gets'} ${AT[role]}, ${IN_FLIGHT} in flight (per second)`
+      await measureLoad(context, at(role), row, op, IN_FLIGHT)
+    }
+  }
+  if (parts.includes('list')) {
+    const valueBytes = LIST_BYTES / RANGE_KEYS
+    for (const { system } of at('follower')) await fill(system, LIST_KEYS, valueBytes)
+    const row = "Leader's CPU per 500 KB list at a follower (µs)"
+    await measureLoad({ ...context, valueBytes }, at('follower'), row, 'range', 1)
+  }
+}
+
+/** Measures what the nodes use while nobody calls them, at the same age for every contestant. */
+async function measureIdle(context: Context, { label, system, startedAt }: Target): Promise<void> {
+  const { scores, wait } = context
+  const due = startedAt + wait * 1000
+  await sleepUntil(context, due - IDLE_MS)
+  const first = meanUsageOf(system)
+  await sleepUntil(context, due)
+  const last = meanUsageOf(system)
+  // The other clusters took longer to start than the wait, so this one is too old to compare.
+  if (last.at - first.at < 1000) return
+  const percent = ((last.cpuMs - first.cpuMs) / (last.at - first.at)) * 100
+  scores.add(`CPU time per node, until ${wait} s after start (ms)`, label, last.cpuMs)
+  scores.add(`Idle CPU per node, ${wait} s after start (% of a core)`, label, percent)
+  scores.add(`Memory per node without mapped files, ${wait} s after start (MB)`, label, last.ownBytes / 1e6)
+}
+
+interface NodeUsage {
+  readonly at: number
+  readonly cpuMs: number
+  readonly ownBytes: number
+}
+
+/** The figures are NaN without /proc. */
+function meanUsageOf(system: System): NodeUsage {
+  const usages = system.members().map(({ pid }) => usageOf(pid))
+  const mean = (figures: number[]): number => figures.reduce((sum, each) => sum + each) / figures.length
+  return {
+    at: performance.now(),
+    cpuMs: mean(usages.map((usage) => usage?.cpuMs ?? NaN)),
+    ownBytes: mean(usages.map((usage) => (usage ? usage.rssBytes - usage.fileBytes : NaN))),
+  }
+}
+
+/** Times single calls of a widely used etcd client, each after a pause, following `untimed` calls of each kind. */
+async function measureQuiet(
+  context: Context,
+  targets: readonly Target[],
+  when: string,
+  untimed: number,
+): Promise<void> {
+  const { rounds, scores, signal, say } = context
+  const calls = {
+    put: (client: Etcd3) => client.put('duel').value('VALUE').exec(),
+    get: (client: Etcd3) => client.get('duel').string(),
+  }
+  const ops = ['put', 'get'] as const
+  say(`quiet calls ${when}`)
+  for (const target of targets) await leaderChanged(context, target, `before the quiet calls ${when}`)
+  const callers = targets.map((target) => ({
+    target,
+    client: new Etcd3({ hosts: `http://${target.member.address}` }),
+    times: { put: new Array<number>(), get: new Array<number>() },
+  }))
+  try {
+    for (let call = 0; call < untimed; call++) {
+      signal.throwIfAborted()
+      for (const op of ops) await Promise.all(callers.map(({ client }) => calls[op](client)))
+    }
+    if (untimed > 1) await settle(targets.map(({ system }) => system))
+    for (let round = 0; round < rounds; round++) {
+      for (const op of ops) {
+        for (const { client, times } of rotated(callers, round)) {
+          // The pause is random so that the calls do not fall into step with heartbeats.
+          await sleep(15 + Math.random() * 20, undefined, { signal })
+          const began = performance.now()
+          await calls[op](client)
+          times[op].push(performance.now() - began)
+        }
+      }
+    }
+  } finally {
+    for (const { client } of callers) client.close()
+  }
+  for (const { target, times } of callers) {
+    const isValid = !(await leaderChanged(context, target, `during the quiet calls ${when}; discarded`))
+    for (const op of ops) scores.add(`Quiet ${op} ${when} (ms)`, target.label, ...(isValid ? times[op] : []))
+  }
+}
+
+/** Scores alternating runs of h2load: the leader's CPU time per call for ranges, otherwise the rate. */
+async function measureLoad(
+  context: Context,
+  targets: readonly Target[],
+  row: string,
+  op: Op,
+  inFlight: number,
+): Promise<void> {
+  const { runs, scores, signal, say } = context
+  for (let round = 0; round < runs; round++) {
+    for (const target of rotated(targets, round)) {
+      signal.throwIfAborted()
+      await leaderChanged(context, target, `before "${row}"`)
+      const running = unaryRun(target.system, op, inFlight, round, {
+        ...context,
+        keys: op === 'range' ? LIST_KEYS : LOAD_KEYS,
+        warmUp: round === 0 ? context.warmUp : 0,
+        processes: 1,
+        connections: Math.min(CONNECTIONS, inFlight),
+        member: target.member,
+      })
+      // An election can also make the run fail, which is no reason to end the duel.
+      await Promise.allSettled([running])
+      signal.throwIfAborted()
+      if (await leaderChanged(context, target, `during a run of "${row}"; discarded`))
+        scores.add(row, target.label)
+      else {
+        const run = await running
+        const figure = op === 'range' ? (run.leaderCpuUs ?? NaN) : run.opsPerSecond
+        scores.add(row, target.label, figure)
+        if (run.errors > 0) scores.warn(`${target.label}: ${run.errors} calls failed in a run of "${row}"`)
+        say(`${row}, run ${round + 1} of ${runs}: ${target.label} ${Math.round(figure)}`)
+      }
+      await settle([target.system])
+    }
+  }
+}
+
+async function leaderChanged({ scores, say }: Context, target: Target, when: string): Promise<boolean> {
+  if (!(await target.refresh())) return false
+  const warning = `${target.label}: the leader changed ${when}`
+  scores.warn(warning)
+  say(warning)
+  return true
+}
+
+function sleepUntil({ signal }: Context, time: number): Promise<void> {
+  return sleep(Math.max(0, time - performance.now()), undefined, { signal })
+}
