@@ -89,20 +89,19 @@ export class PeerStreams {
    * connected.
    */
   send(messages: readonly Message[]): void {
-    for (const [to, group] of byReceiver(messages)) {
-      const stream = this.#open.get(to)
-      if (stream === undefined) continue
-      for (let first = 0; first < group.length && !stream.over;) {
-        let size = sizeOf(group[first]!)
-        let end = first + 1
-        for (; end < group.length; end++) {
-          const next = sizeOf(group[end]!)
-          if (size + next > FULL_FRAME_BYTES) break
-          size += next
-        }
-        this.#write(to, stream, first === 0 && end === group.length ? group : group.slice(first, end))
-        first = end
+    for (let rest = messages; rest.length > 0;) {
+      const { to } = rest[0]!
+      const frame: Message[] = []
+      const later: Message[] = []
+      let size = 0
+      for (const message of rest) {
+        if (message.to === to) size += sizeOf(message)
+        if (message.to === to && (size <= FULL_FRAME_BYTES || frame.length === 0)) frame.push(message)
+        else later.push(message)
       }
+      const stream = this.#open.get(to)
+      if (stream !== undefined) this.#write(to, stream, frame)
+      rest = later
     }
   }
 
@@ -312,11 +311,6 @@ export class PeerStream implements IncomingListener {
       this.fail(`${name} did not finish its Hello within ${handshakeMs} ms`),
     )
     if (isDialer) this.#stream.send(encodeHello(helloTo(self, expected.id, handler.greeting())))
-  }
-
-  /** True once the stream has ended. */
-  get over(): boolean {
-    return this.#stage === 'ended'
   }
 
   /** The address that this node has dialled; undefined if the peer did. */

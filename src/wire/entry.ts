@@ -56,16 +56,19 @@ class EncodedEntry implements LogEntry {
   readonly term: Term
   readonly kind: EntryKind
   readonly checksum: number
+  readonly size: number
+  /** The previous entry's checksum, if this one was computed from it or verified against it. Signed, so V8 need not box it. */
+  readonly #seed: number | undefined
   readonly #buffer: Buffer
   readonly #start: number
   readonly #dataStart: number
-  readonly #dataEnd: number
 
   constructor(
     index: number,
     term: Term,
     kind: EntryKind,
     checksum: number,
+    seed: number | undefined,
     buffer: Buffer,
     start: number,
     dataStart: number,
@@ -75,36 +78,35 @@ class EncodedEntry implements LogEntry {
     this.term = term
     this.kind = kind
     this.checksum = checksum
+    this.size = dataEnd + CHECKSUM_SIZE - start
+    this.#seed = seed === undefined ? undefined : seed | 0
     this.#buffer = buffer
     this.#start = start
     this.#dataStart = dataStart
-    this.#dataEnd = dataEnd
   }
 
   get data(): Buffer {
-    return this.#buffer.subarray(this.#dataStart, this.#dataEnd)
+    return this.#buffer.subarray(this.#dataStart, this.#start + this.size - CHECKSUM_SIZE)
   }
 
   get encoded(): Buffer {
-    return this.#buffer.subarray(this.#start, this.#dataEnd + CHECKSUM_SIZE)
+    return EncodedEntry.run(this, this)
   }
 
-  get size(): number {
-    return this.#dataEnd + CHECKSUM_SIZE - this.#start
+  hasSeed(checksum: number): boolean {
+    return this.#seed === (checksum | 0)
   }
 
   /** True if `next` begins in the same buffer where this entry ends. */
   isFollowedBy(next: LogEntry | undefined): next is EncodedEntry {
     return (
-      next instanceof EncodedEntry &&
-      next.#buffer === this.#buffer &&
-      next.#start === this.#dataEnd + CHECKSUM_SIZE
+      next instanceof EncodedEntry && next.#buffer === this.#buffer && next.#start === this.#start + this.size
     )
   }
 
   /** The bytes from `first` to `last`. There must be only entries between them. */
   static run(first: EncodedEntry, last: EncodedEntry): Buffer {
-    return first.#buffer.subarray(first.#start, last.#dataEnd + CHECKSUM_SIZE)
+    return first.#buffer.subarray(first.#start, last.#start + last.size)
   }
 }
 
@@ -137,9 +139,10 @@ export const sealEntries: SealEntries = (
     writer.uint(3, kind)
     writer.bytes(4, data)
     const end = writer.length
-    checksum = crc32(buffer.subarray(body, end), checksum)
+    const seed = checksum
+    checksum = crc32(buffer.subarray(body, end), seed)
     writer.fixed32(5, checksum)
-    entries.push(new EncodedEntry(index, term, kind, checksum, buffer, start, end - data.length, end))
+    entries.push(new EncodedEntry(index, term, kind, checksum, seed, buffer, start, end - data.length, end))
   }
   assert(writer.length === size, 'the sealed entries do not have the calculated size')
   return entries
@@ -173,6 +176,12 @@ export function decodeEntries(bytes: Uint8Array, previousChecksum: number | unde
   return entries
 }
 
+/** Throws a WireError unless `entry` continues the chain from this checksum. Reads its bytes only if that is not known yet. */
+export function verifyChain(entry: LogEntry, previousChecksum: number): void {
+  if (entry instanceof EncodedEntry && entry.hasSeed(previousChecksum)) return
+  decodeEntries(entry.encoded, previousChecksum)
+}
+
 function readEntry(reader: Reader, seed: number | undefined, previous: LogEntry | undefined): LogEntry {
   const start = reader.position
   reader.expect(ENTRY_TAG, 'an entry')
@@ -199,7 +208,7 @@ function readEntry(reader: Reader, seed: number | undefined, previous: LogEntry 
   }
   assertFollows(previous, index, term)
   assertKnownKind(index, kind)
-  return new EncodedEntry(index, term, kind, checksum, reader.buffer, start, covered - length, covered)
+  return new EncodedEntry(index, term, kind, checksum, seed, reader.buffer, start, covered - length, covered)
 }
 
 function assertFollows(previous: LogEntry | undefined, index: number, term: number): void {

@@ -106,14 +106,10 @@ export class Writer {
 
   /** Writes a varint of up to 53 bits. Throws a WireError if `value` is not a whole number from 0 to 2^53 − 1. */
   varint(value: number): void {
-    if (value >= 0 && value < 0x80 && Number.isInteger(value)) {
-      this.reserve(1)
-      this.#buffer[this.#position++] = value
-      return
-    }
     if (!Number.isSafeInteger(value) || value < 0)
       throw new WireError(`${value} cannot be encoded as a number`)
-    this.reserve(varintSize(value)) // The exact size, so that a buffer of the right size does not grow.
+    // The exact size, so that a buffer of the right size does not grow.
+    if (this.#position + 8 > this.#buffer.length) this.reserve(varintSize(value))
     const buffer = this.#buffer
     let position = this.#position
     let rest = value
@@ -133,9 +129,22 @@ export class Writer {
     this.varint((field << 3) | wireType)
   }
 
-  uint(field: number, value: number): void {
-    this.tag(field, WireType.Varint)
-    this.varint(value)
+  /** Writes a tag and the varint after it, which is a length if the wire type is `Bytes`. */
+  uint(field: number, value: number, wireType: number = WireType.Varint): void {
+    const tag = (field << 3) | wireType
+    const buffer = this.#buffer
+    let position = this.#position
+    // Nearly every field has a one-byte tag and a 31-bit number. It needs no further call, which is slow until V8 inlines it.
+    if (tag < 0x80 && value === (value & 0x7fff_ffff) && position + 6 <= buffer.length) {
+      buffer[position++] = tag
+      let rest = value
+      for (; rest >= 0x80; rest >>>= 7) buffer[position++] = (rest & 0x7f) | 0x80
+      buffer[position++] = rest
+      this.#position = position
+    } else {
+      this.varint(tag)
+      this.varint(value)
+    }
   }
 
   bool(field: number, value: boolean): void {
@@ -143,34 +152,26 @@ export class Writer {
   }
 
   fixed32(field: number, value: number): void {
-    this.tag(field, WireType.Fixed32)
+    this.varint((field << 3) | WireType.Fixed32)
     if (!(value >= 0 && value <= 0xffff_ffff)) throw new WireError(`${value} is not a number of four bytes`)
     this.reserve(4)
     this.#position = this.#buffer.writeUInt32LE(value, this.#position)
   }
 
   bytes(field: number, value: Uint8Array): void {
-    this.tag(field, WireType.Bytes)
-    this.varint(value.length)
+    this.uint(field, value.length, WireType.Bytes)
     this.raw(value)
   }
 
+  /** Writes short ASCII strings, such as node ids and addresses, without a copy. */
   string(field: number, value: string): void {
-    if (value.length > SHORT_TEXT || !this.#shortText(field, value)) {
-      this.bytes(field, Buffer.from(value, 'utf8'))
-    }
-  }
-
-  /** Writes short strings, such as node ids and addresses, without a copy. Returns false if `value` is not ASCII. */
-  #shortText(field: number, value: string): boolean {
-    for (let i = 0; i < value.length; i++) if (value.charCodeAt(i) > 0x7f) return false
-    this.head(field, value.length)
-    this.reserve(value.length)
-    const buffer = this.#buffer
-    let position = this.#position
-    for (let i = 0; i < value.length; i++) buffer[position++] = value.charCodeAt(i)
-    this.#position = position
-    return true
+    const { length } = value
+    let isShortAscii = length <= SHORT_TEXT
+    for (let i = 0; isShortAscii && i < length; i++) isShortAscii = value.charCodeAt(i) < 0x80
+    if (!isShortAscii) return this.bytes(field, Buffer.from(value, 'utf8'))
+    this.uint(field, length, WireType.Bytes)
+    if (this.#position + length > this.#buffer.length) this.reserve(length)
+    for (let i = 0; i < length; i++) this.#buffer[this.#position++] = value.charCodeAt(i)
   }
 
   /** Writes a number unless it is 0. This is how proto3 encodes fields without explicit presence. */
@@ -185,7 +186,7 @@ export class Writer {
 
   /** Writes a boolean unless it is false. */
   optionalBool(field: number, value: boolean): void {
-    if (value) this.bool(field, value)
+    if (value) this.uint(field, 1)
   }
 
   /** Writes bytes unless they are empty. */
@@ -200,31 +201,31 @@ export class Writer {
 
   /** Writes bytes that are already encoded. */
   raw(value: Uint8Array): void {
-    this.reserve(value.length)
+    if (this.#position + value.length > this.#buffer.length) this.reserve(value.length)
     this.#buffer.set(value, this.#position)
     this.#position += value.length
   }
 
   /** Writes the tag and length of a nested message whose size is known. */
   head(field: number, length: number): void {
-    this.tag(field, WireType.Bytes)
-    this.varint(length)
+    this.uint(field, length, WireType.Bytes)
   }
 
   /** Starts a nested message whose size is not known yet. Pass the result to `end`. */
   begin(field: number): number {
-    this.tag(field, WireType.Bytes)
-    this.reserve(1)
-    return ++this.#position
+    this.uint(field, 0, WireType.Bytes)
+    return this.#position
   }
 
   end(begun: number): void {
     const length = this.#position - begun
-    const extra = varintSize(length) - 1
-    if (extra > 0) {
-      this.reserve(extra)
-      this.#buffer.copyWithin(begun + extra, begun, this.#position)
+    if (length < 0x80) {
+      this.#buffer[begun - 1] = length
+      return
     }
+    const extra = varintSize(length) - 1
+    this.reserve(extra)
+    this.#buffer.copyWithin(begun + extra, begun, this.#position)
     const end = this.#position + extra
     this.#position = begun - 1
     this.varint(length)
@@ -234,9 +235,10 @@ export class Writer {
 
 /** Reads protobuf. Bytes are returned as views of the input, so copy them if they must outlive it. */
 export class Reader {
-  readonly buffer: Buffer
-  position: number
-  readonly end: number
+  // Only declared, or V8 would call an initializer for each reader.
+  declare readonly buffer: Buffer
+  declare position: number
+  declare readonly end: number
 
   constructor(bytes: Uint8Array, start = 0, end = bytes.length) {
     this.buffer = Buffer.isBuffer(bytes)
@@ -249,7 +251,9 @@ export class Reader {
   /** Returns the next field's tag, or 0 at the end. The field number is `tag >>> 3`, the wire type `tag & 7`. */
   tag(): number {
     if (this.position >= this.end) return 0
-    const tag = this.uint()
+    let tag = this.buffer[this.position]!
+    if (tag < 0x80) this.position++
+    else tag = this.#longUint()
     if (tag < 8 || tag > 0xffff_ffff) throw new WireError(`a field has the invalid tag ${tag}`)
     return tag
   }
@@ -314,16 +318,19 @@ export class Reader {
     return this.buffer.subarray(start, this.end)
   }
 
-  string(): string {
+  /** @param likely returned itself if the bytes spell it, which saves building and hashing a new string */
+  string(likely = ''): string {
     const length = this.uint()
     const start = this.position
     if (length > this.end - start) throw new WireError('the message ends within a string')
     this.position = start + length
-    if (length <= SHORT_TEXT) {
-      const text = shortText(this.buffer, start, this.position)
-      if (text !== undefined) return text
-    }
-    return this.buffer.toString('utf8', start, this.position)
+    const { buffer } = this
+    let isLikely = length === likely.length
+    for (let i = 0; isLikely && i < length; i++)
+      isLikely = buffer[start + i] === likely.charCodeAt(i) && buffer[start + i]! < 0x80
+    if (isLikely) return likely
+    const text = length <= SHORT_TEXT ? shortText(buffer, start, this.position) : undefined
+    return text ?? buffer.toString('utf8', start, this.position)
   }
 
   /** Returns a reader for the nested message that begins here. */

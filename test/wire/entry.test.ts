@@ -9,6 +9,7 @@ import {
   decodeEntries,
   encodedRuns,
   sealEntries,
+  verifyChain,
 } from '../../src/wire/entry.ts'
 import { decodePeerFrame, encodePeerFrame } from '../../src/wire/message.ts'
 import { WireError } from '../../src/wire/protobuf.ts'
@@ -281,3 +282,13 @@ function append(entries: readonly LogEntry[]) {
     leaderCommit: 6,
   }
 }
+
+describe('verifying the chain', () => {
+  it('accepts only the previous checksum, whether an entry was sealed, decoded with it or decoded without it', () => {
+    const bytes = concatEntries(sample)
+    for (const [first] of [sample, decodeEntries(bytes, 0xdeadbeef), decodeEntries(bytes, undefined)]) {
+      verifyChain(first!, 0xdeadbeef)
+      for (const wrong of [0, 0xdeadbeee]) assert.throws(() => verifyChain(first!, wrong), ChecksumError)
+    }
+  })
+})

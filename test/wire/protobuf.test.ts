@@ -72,6 +72,20 @@ describe('the writer', () => {
     assert.equal(writer.finish().byteOffset, buffer.byteOffset)
   })
 
+  it('writes a field as its tag and its number, however little room is left', () => {
+    for (const field of [1, 15, 16, 300])
+      for (const value of [0, 127, 128, 2 ** 28, 2 ** 31 - 1, 2 ** 31, 2 ** 32 + 1, 2 ** 53 - 1])
+        for (let room = 0; room <= 12; room++) {
+          const writer = new Writer(room)
+          writer.uint(field, value)
+          const reader = new Reader(writer.finish())
+          assert.deepEqual([reader.tag(), reader.uint(), reader.tag()], [field << 3, value, 0])
+          assert.equal(writer.length, varintSize(field << 3) + varintSize(value))
+        }
+    for (const value of [-1, 0.5, NaN, Infinity, 2 ** 53])
+      assert.throws(() => new Writer().uint(1, value), WireError, String(value))
+  })
+
   it('moves a nested message whose length takes more than a byte', () => {
     for (const length of [0, 1, 124, 125, 126, 127, 128, 16_379, 16_380, 16_381, 16_384, 3_000_000]) {
       const content = Buffer.alloc(length, 'n')
@@ -110,6 +124,11 @@ describe('the reader', () => {
       }),
       RUNS,
     )
+  })
+
+  it('reads the text that is there, whichever is likely', () => {
+    for (const likely of ['n1', 'n2', 'n', 'n12', '']) assert.equal(hex('026e31').string(likely), 'n1')
+    assert.equal(hex('01e9').string('\u00e9'), '\ufffd')
   })
 
   it('refuses a length beyond the end, however large, and allocates nothing for it', () => {

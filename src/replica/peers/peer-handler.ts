@@ -69,10 +69,12 @@ export class PeerHandler implements TransportHandler {
       const fault = this.#faultOf(term)
       if (fault !== undefined) return fault
     }
-    this.#parts.peers.heard(from, messages, logBatch, () => {
-      if (messages.length > 0) this.#parts.driver.receive(messages)
-    })
+    this.#parts.peers.heard(from, messages, logBatch, this.#take)
     return undefined
+  }
+
+  readonly #take = (messages: readonly Message[]): void => {
+    if (messages.length > 0) this.#parts.driver.receive(messages)
   }
 
   alive(peer: NodeId): void {

@@ -23,9 +23,9 @@ import { readEntries, firstRows } from './log-reading.ts'
 import {
   ENTRY_KEYS,
   indexKey,
+  putEntries,
   readState,
   recordsBackFrom,
-  recordsOf,
   stateRecord,
   opened,
   sealed,
@@ -254,7 +254,7 @@ export class LevelLogStore implements LogStore {
     }
     if (first !== undefined) assertChained(first, before)
     for (const key of piece?.keys ?? []) batch.del(key)
-    for (const [key, value] of recordsOf(entries)) batch.put(key, value)
+    const bytes = putEntries(batch, entries)
     const configurations = this.#configurationsWith(entries)
     const last = entries[entries.length - 1]
     // No spread here: V8 takes a microsecond for each property that follows one.
@@ -277,7 +277,7 @@ export class LevelLogStore implements LogStore {
       this.#cutPoints.truncated(first.index)
       this.#truncations++
     }
-    if (last !== undefined) this.#cutPoints.added(last, sizeOf(entries))
+    if (last !== undefined) this.#cutPoints.added(last, bytes)
     if (piece !== undefined) {
       this.#piece = undefined
       this.#cutOff(boundary.index)
@@ -386,7 +386,8 @@ export class LevelLogStore implements LogStore {
   #configurationsWith(entries: readonly LogEntry[]): LogIndex[] {
     const [first] = entries
     if (first === undefined) return this.#configurations
-    const added = entries.filter((entry) => entry.kind === EntryKind.Configuration).map(({ index }) => index)
+    const added: LogIndex[] = []
+    for (const { kind, index } of entries) if (kind === EntryKind.Configuration) added.push(index)
     if (added.length === 0 && (this.#configurations.at(-1) ?? 0) < first.index) return this.#configurations
     return [...this.#configurations.filter((index) => index < first.index), ...added]
   }
@@ -395,10 +396,6 @@ export class LevelLogStore implements LogStore {
     if (this.#state === undefined) throw new BrokenInvariantError('The log is used before it is open')
     return this.#state
   }
-}
-
-function sizeOf(entries: readonly LogEntry[]): number {
-  return entries.reduce((sum, entry) => sum + entry.size, 0)
 }
 
 /** The range of the records with held writes: before those of entries (see `log-records.ts`). */
@@ -413,11 +410,9 @@ function heldKey(id: number): Uint8Array {
 }
 
 /** Adds the changes of the held writes to a batch. Returns the number of records after it. */
-function writeHeld(
-  batch: DatabaseBatch,
-  { added, removed }: HeldChanges = { added: undefined, removed: [] },
-  count: number,
-): number {
+function writeHeld(batch: DatabaseBatch, held: HeldChanges | undefined, count: number): number {
+  if (held === undefined) return count
+  const { added, removed } = held
   for (const id of removed) batch.del(heldKey(id))
   if (added === undefined) return count - removed.length
   batch.put(heldKey(added.id), sealed(encodeHeldWrites(added.writes)))

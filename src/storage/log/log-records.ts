@@ -3,7 +3,7 @@ import type { LogEntry, LogIndex } from '../../raft/types.ts'
 import { concatEntries } from '../../wire/entry.ts'
 import { decodeLogState, encodeLogState, type LogState } from '../../wire/log-state.ts'
 import { damaged } from '../disk-failure.ts'
-import type { Database, DatabaseRange } from '../disk.ts'
+import type { Database, DatabaseBatch, DatabaseRange } from '../disk.ts'
 
 /**
  * The layout of the log's database. First comes one record with the log's state: four bytes of CRC32, then a LogState
@@ -72,21 +72,15 @@ export function readState(database: Database, path: string): LogState | undefine
   return decodeLogState(encoded)
 }
 
-/** Packs entries into records: a single one, unless they exceed MAX_RECORD_BYTES. */
-export function* recordsOf(entries: readonly LogEntry[]): Generator<[Uint8Array, Uint8Array]> {
-  let start = 0
-  let bytes = 0
-  for (let i = 0; i < entries.length; i++) {
-    const size = entries[i]!.size
-    if (i > start && bytes + size > MAX_RECORD_BYTES) {
-      yield [indexKey(entries[start]!.index), concatEntries(entries.slice(start, i))]
-      start = i
-      bytes = 0
-    }
-    bytes += size
+/** Adds entries to a batch: as a single record, unless they exceed MAX_RECORD_BYTES. Returns their size in bytes. */
+export function putEntries(batch: DatabaseBatch, entries: readonly LogEntry[]): number {
+  let total = 0
+  for (let start = 0, end = 0; start < entries.length; start = end) {
+    let bytes = entries[end++]!.size
+    while (end < entries.length && bytes + entries[end]!.size <= MAX_RECORD_BYTES)
+      bytes += entries[end++]!.size
+    batch.put(indexKey(entries[start]!.index), concatEntries(entries.slice(start, end)))
+    total += bytes
   }
-  if (start === 0 && entries.length > 0) yield [indexKey(entries[0]!.index), concatEntries(entries)]
-  else if (start < entries.length) {
-    yield [indexKey(entries[start]!.index), concatEntries(entries.slice(start))]
-  }
+  return total
 }

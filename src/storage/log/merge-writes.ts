@@ -1,7 +1,7 @@
 import { BrokenInvariantError } from '../../errors.ts'
 import type { LogReset, Write } from '../../raft/boundary.ts'
 import type { HardState, LogEntry, LogPosition } from '../../raft/types.ts'
-import { decodeEntries } from '../../wire/entry.ts'
+import { verifyChain } from '../../wire/entry.ts'
 
 /** The combined effect of several writes: the last hard state, and the entries that remain. */
 export interface MergedWrite {
@@ -30,7 +30,8 @@ export function mergeWrites(writes: readonly Write[], boundary: number, last: nu
     if (write.reset !== undefined && (writes.length > 1 || write.entries.length > 0)) {
       throw new BrokenInvariantError('A write that resets the log must be the only one and have no entries')
     }
-    for (const [position, entry] of write.entries.entries()) {
+    for (let position = 0; position < write.entries.length; position++) {
+      const entry = write.entries[position]!
       const end = entries.length > 0 ? entries[entries.length - 1]!.index : last
       // Only the first entry of a write may truncate what came before.
       const fits = position === 0 ? entry.index > boundary && entry.index <= end + 1 : entry.index === end + 1
@@ -56,7 +57,7 @@ export function mergeWrites(writes: readonly Write[], boundary: number, last: nu
  */
 export function assertChained(entry: LogEntry, previousChecksum: number): void {
   try {
-    decodeEntries(entry.encoded, previousChecksum)
+    verifyChain(entry, previousChecksum)
   } catch (error) {
     throw new BrokenInvariantError(`Entry ${entry.index} is not chained to the entry before it in the log`, {
       cause: error,
