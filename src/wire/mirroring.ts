@@ -10,7 +10,9 @@ import {
   uint,
   union,
 } from './codec.ts'
+import { Level } from './feature-level.ts'
 import { leaseId } from './leases.ts'
+import { leveled, type LeveledFields, leveledOneOf } from './leveled.ts'
 import {
   anyNumber,
   type RecordedLease,
@@ -43,7 +45,6 @@ export interface FollowSettings {
   /** Its cluster id. */
   readonly sourceId: Uint8Array
   readonly prefix: Uint8Array
-  /** Like the remaining fields, this needs the feature level `Identity`. */
   readonly sourceIdentity?: Uint8Array | undefined
   /** The clusters that the source continues, the newest first. */
   readonly sourceAncestors?: readonly ClusterRef[]
@@ -116,23 +117,28 @@ export type MirroringChange =
 /** The change of one type. */
 export type MirroringChangeOf<Type> = Extract<MirroringChange, { readonly type: Type }>
 
-const archive = message<ArchiveSettings>({
-  location: [1, string],
-  folder: [2, string],
-  lagMs: [3, uint],
-  keepMs: [4, uint],
+const { First, EtcdRules, Identity } = Level
+
+const archive = leveled<ArchiveSettings>({
+  location: [1, string, First],
+  folder: [2, string, First],
+  lagMs: [3, uint, First],
+  keepMs: [4, uint, First],
 })
 
-const clusterRef = message<ClusterRef>({ clusterId: [1, ownBytes], identity: [2, optional(ownBytes)] })
+const clusterRef = leveled<ClusterRef>({
+  clusterId: [1, ownBytes, First],
+  identity: [2, optional(ownBytes), First],
+})
 
-const FOLLOW = {
-  source: [1, string],
-  sourceId: [2, ownBytes],
-  prefix: [3, ownBytes],
-  sourceIdentity: [5, optional(ownBytes)],
-  sourceAncestors: [6, list(clusterRef, 'ancestors')],
-  mayRecopy: [7, bool],
-} as const
+const FOLLOW: LeveledFields<FollowSettings> = {
+  source: [1, string, First],
+  sourceId: [2, ownBytes, First],
+  prefix: [3, ownBytes, First],
+  sourceIdentity: [5, optional(ownBytes), Identity],
+  sourceAncestors: [6, list(clusterRef, 'ancestors'), Identity],
+  mayRecopy: [7, bool, Identity],
+}
 
 const eventRange = message<EventRange>({
   count: [1, uint],
@@ -148,70 +154,83 @@ export const mirroringState: MessageType<Mirroring> = message<Mirroring>({
   following: [
     2,
     optional(
-      message<Following>({ ...FOLLOW, copyingAfter: [4, optional(uint)], stopped: [8, optional(string)] }),
+      leveled<Following>({
+        ...FOLLOW,
+        copyingAfter: [4, optional(uint), First],
+        stopped: [8, optional(string), Identity],
+      }),
     ),
   ],
   sparseUpTo: [3, uint],
   events: [4, eventRange],
 })
 
-const entry = message<KeyEntry>({
-  key: [1, bytes],
-  value: [2, bytes],
-  createRevision: [3, uint],
-  modRevision: [4, uint],
-  version: [5, uint],
-  lease: [6, leaseId],
+const entry = leveled<KeyEntry>({
+  key: [1, bytes, First],
+  value: [2, bytes, First],
+  createRevision: [3, uint, First],
+  modRevision: [4, uint, First],
+  version: [5, uint, First],
+  lease: [6, leaseId, First],
 })
 
-const setArchive = message<MirroringChangeOf<'setArchive'>>({
+const setArchive = leveled<MirroringChangeOf<'setArchive'>>({
   type: 'setArchive',
-  archive: [1, optional(archive)],
+  archive: [1, optional(archive), First],
 })
 
-const replay = message<MirroringChangeOf<'replay'>>({
+const replay = leveled<MirroringChangeOf<'replay'>>({
   type: 'replay',
-  records: [1, list(revisionRecord, 'records', anyNumber)],
+  records: [1, list(revisionRecord, 'records', anyNumber), First],
 })
 
-const follow = message<MirroringChangeOf<'follow'>>({ type: 'follow', ...FOLLOW })
+const follow = leveled<MirroringChangeOf<'follow'>>({ type: 'follow', ...FOLLOW })
 
-const copy = message<MirroringChangeOf<'copy'>>({
+const copy = leveled<MirroringChangeOf<'copy'>>({
   type: 'copy',
-  revision: [1, uint],
-  entries: [2, list(entry, 'entries', anyNumber)],
-  leases: [3, list(recordedLease, 'leases', anyNumber)],
-  deleted: [4, list(bytes, 'keys', anyNumber)],
-  isLast: [5, bool],
+  revision: [1, uint, First],
+  entries: [2, list(entry, 'entries', anyNumber), First],
+  leases: [3, list(recordedLease, 'leases', anyNumber), First],
+  deleted: [4, list(bytes, 'keys', anyNumber), First],
+  isLast: [5, bool, First],
 })
 
-const promote = message<MirroringChangeOf<'promote'>>({
+const promote = leveled<MirroringChangeOf<'promote'>>({
   type: 'promote',
-  firstRevision: [1, uint],
-  force: [2, bool],
+  firstRevision: [1, uint, First],
+  force: [2, bool, First],
 })
 
-const identify = message<MirroringChangeOf<'identify'>>({
+const identify = leveled<MirroringChangeOf<'identify'>>({
   type: 'identify',
-  identity: [1, ownBytes],
-  clockRevision: [2, uint],
+  identity: [1, ownBytes, First],
+  clockRevision: [2, uint, First],
 })
 
-const stop = message<MirroringChangeOf<'stop'>>({ type: 'stop', source: [1, string], reason: [2, string] })
+const stop = leveled<MirroringChangeOf<'stop'>>({
+  type: 'stop',
+  source: [1, string, First],
+  reason: [2, string, First],
+})
 
-const archived = message<MirroringChangeOf<'archived'>>({ type: 'archived', sequence: [1, uint] })
+const archived = leveled<MirroringChangeOf<'archived'>>({ type: 'archived', sequence: [1, uint, First] })
+
+const changes = leveledOneOf<MirroringChange>(
+  {
+    setArchive: [1, setArchive, EtcdRules],
+    replay: [2, replay, EtcdRules],
+    follow: [3, follow, EtcdRules],
+    copy: [4, copy, EtcdRules],
+    promote: [5, promote, EtcdRules],
+    identify: [6, identify, Identity],
+    stop: [7, stop, Identity],
+    archived: [8, archived, Identity],
+  },
+  { needed: 'an entry has no change of mirroring that this version knows' },
+)
 
 /** The codec for a change. */
-export const mirroringChange: MessageType<MirroringChange> = union<MirroringChange>({
-  fields: {
-    setArchive: [1, setArchive],
-    replay: [2, replay],
-    follow: [3, follow],
-    copy: [4, copy],
-    promote: [5, promote],
-    identify: [6, identify],
-    stop: [7, stop],
-    archived: [8, archived],
-  },
-  needed: 'an entry has no change of mirroring that this version knows',
-})
+export const mirroringChange: MessageType<MirroringChange> = union(changes)
+
+/** Returns the feature level that a cluster needs for a change. */
+export const featureLevelOfMirroring: (change: MirroringChange) => number = changes.levelOf

@@ -1,16 +1,9 @@
 import { randomBytes, scrypt, timingSafeEqual } from 'node:crypto'
-import {
-  bool,
-  bytes,
-  converted,
-  type Fields,
-  list,
-  message,
-  type MessageType,
-  nullable,
-  string,
-  uint,
-} from './codec.ts'
+import { bool, bytes, converted, list, message, type MessageType, nullable, string, uint } from './codec.ts'
+import { Level } from './feature-level.ts'
+import { leveled, type LeveledFields } from './leveled.ts'
+
+const { First } = Level
 
 /** A right of a role on the keys from `from` on and before `to`. */
 export interface Permission {
@@ -54,11 +47,11 @@ export interface RightsChange {
   readonly permission: Permission | null
 }
 
-const permission = message<Permission>({
-  from: [1, bytes],
-  to: [2, bytes],
-  read: [3, bool],
-  write: [4, bool],
+const permission = leveled<Permission>({
+  from: [1, bytes, First],
+  to: [2, bytes, First],
+  read: [3, bool, First],
+  write: [4, bool, First],
 })
 
 /** The name of a role of a user: a message, so that it can get more fields. */
@@ -81,16 +74,16 @@ export const rightsTable: MessageType<RightsTable> = message<RightsTable>({
 })
 
 /** The fields of a change. */
-export const RIGHTS_CHANGE: Fields<RightsChange> = {
-  action: [1, string],
-  user: [2, string],
-  role: [3, string],
-  password: [4, bytes],
-  permission: [5, nullable(permission, 'permission')],
+export const RIGHTS_CHANGE: LeveledFields<RightsChange> = {
+  action: [1, string, First],
+  user: [2, string, First],
+  role: [3, string, First],
+  password: [4, bytes, First],
+  permission: [5, nullable(permission, 'permission'), First],
 }
 
 /** The codec for a change. */
-export const rightsChange: MessageType<RightsChange> = message(RIGHTS_CHANGE)
+export const rightsChange: MessageType<RightsChange> = leveled<RightsChange>(RIGHTS_CHANGE)
 
 /** The parameters of scrypt (RFC 7914): 16 MiB and about 50 ms for each password. They are stored with it. */
 const COST = 14

@@ -2,37 +2,21 @@ import {
   bool,
   bytes,
   converted,
-  type Fields,
   type FieldType,
   list,
   mapped,
   message,
-  messageOf,
   type MessageType,
-  type OneOf,
-  oneWordOf,
   optional,
   uint,
   union,
-  unlessZero,
 } from './codec.ts'
 import { type ErrorDetail, invalid } from './error-detail.ts'
-import { leaseId } from './leases.ts'
-import { WireError } from './protobuf.ts'
-import { type KeyRange, RANGE_QUERY } from './range.ts'
+import type { KeyRange } from './range.ts'
 import { keyEntry, type ReadAnswer, readResult, type ReadResult } from './reads.ts'
-import {
-  type Comparison,
-  type Condition,
-  type ConditionSubject,
-  type Encodable,
-  type Expectation,
-  type KeyEntry,
-  NO_STEPS,
-  type Operation,
-  type Step,
-  type Transaction,
-} from './types.ts'
+import type { Encodable, KeyEntry, Step, Transaction } from './types.ts'
+
+export { MOST_LEVELS, TOO_MANY_LEVELS, transaction } from './operations.ts'
 
 /** The results of the steps that were done, in their order. */
 export type StepResult<Range = ReadResult> =
@@ -48,178 +32,7 @@ export type StepResult<Range = ReadResult> =
 /** A result to be encoded. */
 export type StepAnswer = StepResult<ReadAnswer>
 
-/** The deepest nesting of transactions. */
-export const MOST_LEVELS = 8
-export const TOO_MANY_LEVELS = `transactions can be nested at most ${MOST_LEVELS} levels deep`
-
-// ---- messages ----
-
-function unknownComparison(): never {
-  throw new WireError('a condition compares something that this version does not know')
-}
-
-/** The value that a condition compares with. */
-type Operand = {
-  readonly [Subject in ConditionSubject]: {
-    readonly type: Subject
-    readonly with: Subject extends 'value' ? Uint8Array : Subject extends 'lease' ? bigint : number
-  }
-}[ConditionSubject]
-
-interface EncodedCondition extends KeyRange {
-  readonly comparison: Comparison
-  readonly operand: Operand
-}
-
-const condition = converted<EncodedCondition, Condition>(
-  message<EncodedCondition>({
-    from: [1, bytes],
-    to: [2, optional(bytes)],
-    comparison: [
-      3,
-      oneWordOf(['equal', 'notEqual', 'less', 'greater', 'missingOrNotEqual'], unknownComparison),
-    ],
-    operand: {
-      fields: {
-        value: [4, bytes, 'with'],
-        version: [5, uint, 'with'],
-        createRevision: [6, uint, 'with'],
-        modRevision: [7, uint, 'with'],
-        lease: [8, leaseId, 'with'],
-      },
-      needed: 'a condition compares something that this version does not know',
-    },
-  }),
-  ({ from, to, comparison, subject, with: value }) => ({
-    from,
-    to,
-    comparison,
-    operand: { type: subject, with: value } as Operand,
-  }),
-  ({ from, to, comparison, operand: { type: subject, with: value } }) => ({
-    from,
-    to,
-    comparison,
-    subject,
-    with: value,
-  }),
-)
-
-type StepOf<Type extends Step['type']> = Extract<Step, { readonly type: Type }>
-
-/** On the wire it is a step of its own, which older nodes refuse. They would ignore a new field, and keep the key for ever. */
-type PutWithTtl = { readonly type: 'putWithTtl' } & Pick<
-  StepOf<'put'>,
-  'key' | 'value' | 'previous' | 'ttlMs'
->
-
-const encodedStep: MessageType<Step | PutWithTtl> = union<Step | PutWithTtl>(() => ({
-  fields: {
-    put: [
-      1,
-      message<Omit<StepOf<'put'>, 'ttlMs'>>({
-        type: 'put',
-        key: [1, bytes],
-        value: [2, bytes],
-        lease: [3, unlessZero(leaseId)],
-        previous: [4, bool],
-        keepsValue: [5, unlessZero(bool)],
-        keepsLease: [6, unlessZero(bool)],
-      }),
-    ],
-    delete: [
-      2,
-      message<StepOf<'delete'>>({
-        type: 'delete',
-        from: [1, bytes],
-        to: [2, optional(bytes)],
-        previous: [3, bool],
-      }),
-    ],
-    range: [3, message<StepOf<'range'>>({ type: 'range', ...RANGE_QUERY, revision: [15, unlessZero(uint)] })],
-    transaction: [4, nested],
-    putWithTtl: [
-      5,
-      message<PutWithTtl>({
-        type: 'putWithTtl',
-        key: [1, bytes],
-        value: [2, bytes],
-        ttlMs: [3, unlessZero(uint)],
-        previous: [4, bool],
-      }),
-    ],
-  },
-  once: 'a step',
-  needed: 'a transaction has a step that this version does not know',
-}))
-
-const step: MessageType<Step> = converted<Step | PutWithTtl, Step>(
-  encodedStep,
-  (given) => (given.type === 'put' && given.ttlMs ? { ...given, type: 'putWithTtl' } : given),
-  (found) => (found.type === 'putWithTtl' ? { ...found, type: 'put' } : found),
-)
-
-const TRANSACTION = {
-  conditions: [1, list(condition, 'conditions')],
-  then: [2, list(step, 'steps')],
-  otherwise: [3, list(step, 'steps')],
-} as const
-
-/** The number of transactions that are being read, each nested in the one before. */
-let level = 0
-
-function levelsOf<T extends Transaction>(type: MessageType<T>): MessageType<T> {
-  return messageOf({
-    sizeOf: type.sizeOf,
-    writeTo: type.writeTo,
-    readFrom(reader) {
-      if (level === MOST_LEVELS) throw new WireError(TOO_MANY_LEVELS)
-      level++
-      try {
-        return type.readFrom(reader)
-      } finally {
-        level--
-      }
-    },
-  })
-}
-
-export const transaction = levelsOf(message<Transaction>(TRANSACTION))
-const nested = levelsOf(message<StepOf<'transaction'>>({ type: 'transaction', ...TRANSACTION }))
-
-type TransactionOperation = Extract<Operation, { readonly type: 'transaction' }>
-
-/** The operation as it is encoded: the transaction is a message in it. */
-export interface EncodedOperation {
-  readonly transaction: Transaction | undefined
-  readonly maxAnswerBytes: number
-  readonly etcdRules?: boolean | undefined
-}
-
-/** A transaction as an operation of a command: with the limit of its answer. In TransactionRequest, field 3 is the header. */
-export const ENCODED_OPERATION: Fields<EncodedOperation> = Object.freeze({
-  transaction: [1, optional(transaction, 'a transaction')],
-  maxAnswerBytes: [2, uint],
-  etcdRules: [4, unlessZero(bool)],
-} as const)
-
-/** The form in which the operation is encoded. */
-export function encodedOperation(operation: TransactionOperation): EncodedOperation {
-  const { maxAnswerBytes, etcdRules } = operation
-  return { transaction: operation, maxAnswerBytes, etcdRules }
-}
-
-/** The operation of what was encoded. */
-export function transactionOperation({
-  transaction = NO_STEPS,
-  maxAnswerBytes,
-  etcdRules,
-}: EncodedOperation): TransactionOperation {
-  const { conditions, then, otherwise } = transaction
-  return etcdRules
-    ? { type: 'transaction', conditions, then, otherwise, maxAnswerBytes, etcdRules }
-    : { type: 'transaction', conditions, then, otherwise, maxAnswerBytes }
-}
+// ---- results ----
 
 type ResultOf<Type extends StepResult['type']> = Extract<StepResult, { readonly type: Type }>
 
@@ -286,25 +99,6 @@ export const encodable: FieldType<Encodable> = mapped(
   ({ bytes }) => bytes,
   (bytes) => ({ bytes }),
 )
-
-const expectedAbsence = mapped<boolean, { readonly type: 'absent' }>(
-  bool,
-  () => true,
-  (absent) => {
-    if (!absent) throw new WireError('the condition "absent" must be true')
-    return { type: 'absent' }
-  },
-)
-
-/** The condition of a compare-and-swap. It has the same field numbers in every message. */
-export const expectation: OneOf<Expectation> = Object.freeze({
-  fields: {
-    value: [2, bytes, 'value'],
-    modRevision: [3, uint, 'modRevision'],
-    absent: [4, expectedAbsence],
-  },
-  needed: 'a compare-and-swap has no condition',
-} as const)
 
 // ---- rules ----
 

@@ -1,5 +1,14 @@
-import type { RightsChange } from './rights.ts'
-import type { KeyRange, RangeQuery } from './range.ts'
+import type { Operation } from './operations.ts'
+
+export type { Expectation, Operation, Put } from './operations.ts'
+export {
+  type Comparison,
+  type Condition,
+  type ConditionSubject,
+  NO_STEPS,
+  type Step,
+  type Transaction,
+} from './operations.ts'
 
 /** The names of a cluster. */
 export interface ClusterRef {
@@ -34,45 +43,6 @@ export interface KeyRecord {
 export interface KeyEntry extends KeyRecord {
   readonly key: Uint8Array
 }
-
-/** The condition of a compare-and-swap. */
-export type Expectation =
-  | { readonly type: 'value'; readonly value: Uint8Array }
-  | { readonly type: 'modRevision'; readonly modRevision: number }
-  | { readonly type: 'absent' }
-
-/** The option of a write of one key. */
-interface Asking {
-  /** The answer shows the entry that the write replaced. Default: no. */
-  readonly previous?: boolean | undefined
-}
-
-export type Operation =
-  /** `ttlMs`, if it is not 0: the key gets a new lease of its own, of that length. */
-  | ({ readonly type: 'put'; readonly ttlMs?: number | undefined } & Put & Asking)
-  | ({ readonly type: 'delete'; readonly key: Uint8Array } & Asking)
-  | ({
-      readonly type: 'cas'
-      readonly key: Uint8Array
-      readonly expected: Expectation
-      readonly newValue: Uint8Array
-      readonly lease?: bigint | undefined
-    } & Asking)
-  | { readonly type: 'putMany'; readonly puts: readonly Put[] }
-  /** Discards the history before this revision. */
-  | { readonly type: 'compact'; readonly revision: number }
-  /** Refused if its answer could have more than `maxAnswerBytes`. `etcdRules`: see `Transactions`. Default: no. */
-  | ({
-      readonly type: 'transaction'
-      readonly maxAnswerBytes: number
-      readonly etcdRules?: boolean | undefined
-    } & Transaction)
-  /** An id of 0n: the store chooses one. */
-  | { readonly type: 'grantLease'; readonly lease: bigint; readonly ttlMs: number }
-  /** Ends a lease, and deletes its keys. */
-  | { readonly type: 'revokeLease'; readonly lease: bigint }
-  /** Changes users and roles. */
-  | ({ readonly type: 'rights' } & RightsChange)
 
 /** A write as stored in the log. */
 export interface Command {
@@ -125,50 +95,3 @@ export interface CommandResult {
   /** The id of the lease that was granted, if one was. */
   readonly lease?: bigint | undefined
 }
-
-/** The property that a condition compares. A key that does not exist has 0 for each number, and no value. */
-export type ConditionSubject = 'value' | 'version' | 'createRevision' | 'modRevision' | 'lease'
-/** Of the comparisons of a value, only `missingOrNotEqual` holds for a key that does not exist. */
-export type Comparison = 'equal' | 'notEqual' | 'less' | 'greater' | 'missingOrNotEqual'
-
-/** A condition of a transaction. It has to hold for every key of the range or, if there is none, for a key that does not exist. */
-export interface Condition extends KeyRange {
-  readonly subject: ConditionSubject
-  readonly comparison: Comparison
-  /** Bytes for a value, a bigint for a lease, else a number. */
-  readonly with: Uint8Array | number | bigint
-}
-
-/** A key and what it is set to. */
-export interface Put {
-  readonly key: Uint8Array
-  readonly value: Uint8Array
-  /** The id of the lease that the key gets. Default: none, also if it had one. */
-  readonly lease?: bigint | undefined
-}
-
-/** A step of a transaction. Each sees the effects of those before it. What keeps or looks back needs `etcdRules`. */
-export type Step =
-  /** `previous`: answer with the entry that is replaced. `keepsValue`, `keepsLease`: the key must exist, and keeps what it has. */
-  | ({
-      readonly type: 'put'
-      readonly previous: boolean
-      readonly keepsValue?: boolean | undefined
-      readonly keepsLease?: boolean | undefined
-      /** If it is not 0, the key gets a new lease of its own, of that length, and keeps nothing. */
-      readonly ttlMs?: number | undefined
-    } & Put)
-  | ({ readonly type: 'delete'; readonly previous: boolean } & KeyRange)
-  /** `revision`: the one to read at, from before the transaction. Default: the present. */
-  | ({ readonly type: 'range'; readonly revision?: number | undefined } & RangeQuery)
-  | ({ readonly type: 'transaction' } & Transaction)
-
-/** If all conditions hold, `then` is done, else `otherwise`: all of it at once, under one revision. */
-export interface Transaction {
-  readonly conditions: readonly Condition[]
-  readonly then: readonly Step[]
-  readonly otherwise: readonly Step[]
-}
-
-/** A transaction that does nothing. */
-export const NO_STEPS: Transaction = Object.freeze({ conditions: [], then: [], otherwise: [] })

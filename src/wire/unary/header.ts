@@ -1,4 +1,5 @@
-import { type Codec, converted, type Fields, message, type MessageType, uint } from '../codec.ts'
+import { type Codec, converted, message, type MessageType, uint } from '../codec.ts'
+import type { LeveledFields } from '../leveled.ts'
 import type { Command, Operation } from '../types.ts'
 
 /** A command with one kind of operation. */
@@ -32,13 +33,24 @@ export function commandOf<O extends Operation>(
 
 type OperationOf<Type extends Operation['type']> = Extract<Operation, { readonly type: Type }>
 
-/** Makes a request of the fields of an operation and a header. In memory it is the command for the log. */
+/**
+ * Makes the unary request of an operation. In memory it is the command for the log.
+ *
+ * @param headerNumber the header's field number. The operation's fields from that number on move up by one.
+ */
 export function commandRequest<Type extends Operation['type']>(
-  type: Type,
-  fields: Fields<Omit<OperationOf<Type>, 'type'> & { readonly header: Header }>,
+  fields: LeveledFields<OperationOf<Type>>,
+  headerNumber: number,
 ): Codec<CommandOf<Type>> {
+  const before: Record<string, unknown> = {}
+  const after: Record<string, unknown> = {}
+  for (const [name, field] of Object.entries<unknown>(fields)) {
+    if (Array.isArray(field) && field[0] >= headerNumber) after[name] = [(field[0] as number) + 1, field[1]]
+    else before[name] = field
+  }
+  const table = { ...before, header: [headerNumber, header], ...after }
   return converted(
-    message<OperationOf<Type> & { readonly header: Header }>({ type, ...fields } as never),
+    message<OperationOf<Type> & { readonly header: Header }>(table as never),
     (command: CommandOf<Type>) => ({ header: command, ...(command.operation as OperationOf<Type>) }),
     ({ header, ...operation }) => commandOf(header, operation as unknown as OperationOf<Type>),
   )

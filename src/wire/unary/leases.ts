@@ -1,22 +1,16 @@
 import { bool, type Codec, list, message, uint } from '../codec.ts'
 import { leaseId, leaseQuery, leaseStatus, type LeaseQuery, type LeaseStatus } from '../leases.ts'
+import { GRANT_LEASE, REVOKE_LEASE } from '../operations.ts'
 import type { CommandResult } from '../types.ts'
-import { type CommandOf, commandRequest, header } from './header.ts'
+import { commandRequest } from './header.ts'
 
-export const grantLeaseRequest: Codec<CommandOf<'grantLease'>> = commandRequest('grantLease', {
-  lease: [1, leaseId],
-  ttlMs: [2, uint],
-  header: [3, header],
-})
+export const grantLeaseRequest = commandRequest<'grantLease'>(GRANT_LEASE, 3)
 
 export const grantLeaseResponse: Codec<Pick<CommandResult, 'lease'>> = message({
   lease: [1, leaseId],
 })
 
-export const revokeLeaseRequest: Codec<CommandOf<'revokeLease'>> = commandRequest('revokeLease', {
-  lease: [1, leaseId],
-  header: [2, header],
-})
+export const revokeLeaseRequest = commandRequest<'revokeLease'>(REVOKE_LEASE, 2)
 
 export const revokeLeaseResponse: Codec<Pick<CommandResult, 'revision' | 'succeeded'>> = message({
   revision: [1, uint],

@@ -1,64 +1,49 @@
-import { bool, bytes, type Codec, converted, list, message, optional, uint, unlessZero } from '../codec.ts'
-import { leaseId } from '../leases.ts'
-import { pair } from '../command.ts'
-import { assertFew, keyEntry } from '../reads.ts'
+import { bool, type Codec, converted, list, message, optional, uint } from '../codec.ts'
+import { Level } from '../feature-level.ts'
+import { leveled } from '../leveled.ts'
 import {
-  encodable,
-  ENCODED_OPERATION,
-  encodedOperation,
-  type EncodedOperation,
-  expectation,
+  CAS,
+  COMPACT,
+  DELETE,
+  ENCODED_TRANSACTION,
+  encodedTransaction,
+  type EncodedTransaction,
+  pair,
+  PUT,
+  PUT_MANY,
   transactionOperation,
-} from '../transaction.ts'
+} from '../operations.ts'
+import { assertFew, keyEntry } from '../reads.ts'
+import { encodable } from '../transaction.ts'
 import type { CommandResult } from '../types.ts'
 import { commandOf, type CommandOf, commandRequest, header, type Header } from './header.ts'
 
 /** The largest answer to a transaction that sets no limit: what clients of gRPC take by default, with some room. */
 export const DEFAULT_ANSWER_BYTES = 4 * 1024 * 1024 - 64 * 1024
 
-export const putRequest: Codec<CommandOf<'put'>> = commandRequest('put', {
-  key: [1, bytes],
-  value: [2, bytes],
-  header: [3, header],
-  lease: [4, unlessZero(leaseId)],
-  previous: [5, bool],
-  ttlMs: [6, unlessZero(uint)],
-})
+export const putRequest = commandRequest<'put'>(PUT, 3)
+export const deleteRequest = commandRequest<'delete'>(DELETE, 2)
+export const compareAndSwapRequest = commandRequest<'cas'>(CAS, 6)
+export const compactRequest = commandRequest<'compact'>(COMPACT, 2)
 
-export const putManyRequest: Codec<CommandOf<'putMany'>> = commandRequest('putMany', {
-  puts: [1, list(pair, 'pairs', assertFew)],
-  header: [2, header],
-})
-
-export const deleteRequest: Codec<CommandOf<'delete'>> = commandRequest('delete', {
-  key: [1, bytes],
-  header: [2, header],
-  previous: [3, bool],
-})
-
-export const compareAndSwapRequest: Codec<CommandOf<'cas'>> = commandRequest('cas', {
-  key: [1, bytes],
-  expected: expectation,
-  newValue: [5, bytes],
-  header: [6, header],
-  lease: [7, unlessZero(leaseId)],
-  previous: [8, bool],
-})
-
-export const transactionRequest: Codec<CommandOf<'transaction'>> = converted(
-  message<EncodedOperation & { readonly header: Header }>({ ...ENCODED_OPERATION, header: [3, header] }),
-  (command: CommandOf<'transaction'>) => ({ header: command, ...encodedOperation(command.operation) }),
-  ({ header, transaction, maxAnswerBytes: most, etcdRules }) =>
-    commandOf(
-      header,
-      transactionOperation({ transaction, maxAnswerBytes: most || DEFAULT_ANSWER_BYTES, etcdRules }),
-    ),
+/** A request may have fewer pairs than an entry that is already in the log. */
+export const putManyRequest = commandRequest<'putMany'>(
+  { ...PUT_MANY, puts: [1, list(pair, 'pairs', assertFew), Level.First] },
+  2,
 )
 
-export const compactRequest: Codec<CommandOf<'compact'>> = commandRequest('compact', {
-  revision: [1, uint],
-  header: [2, header],
-})
+export const transactionRequest: Codec<CommandOf<'transaction'>> = converted(
+  leveled<EncodedTransaction & { readonly header: Header }>({
+    ...ENCODED_TRANSACTION,
+    header: [3, header, Level.First],
+  }),
+  (command: CommandOf<'transaction'>) => ({ header: command, ...encodedTransaction(command.operation) }),
+  (request) =>
+    commandOf(
+      request.header,
+      transactionOperation({ ...request, maxAnswerBytes: request.maxAnswerBytes || DEFAULT_ANSWER_BYTES }),
+    ),
+)
 
 /** The responses show what they need of a CommandResult. */
 type ResponseWith<Field extends keyof CommandResult> = Codec<Pick<CommandResult, Field>>

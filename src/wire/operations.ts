@@ -1,0 +1,434 @@
+// What a client can write: each operation's type, next to the table of its fields. The log encoding, the unary request and the
+// feature level follow from the table, and the compiler checks it against the type. The types are not inferred from the tables,
+// because TypeScript 5.4 could not read the declarations of inferred byte arrays.
+import {
+  bool,
+  bytes,
+  converted,
+  list,
+  mapped,
+  messageOf,
+  type MessageType,
+  optional,
+  uint,
+  union,
+  unlessZero,
+} from './codec.ts'
+import { Level } from './feature-level.ts'
+import { leaseId } from './leases.ts'
+import { leveled, leveledEnum, type LeveledFields, leveledOneOf, withLevels } from './leveled.ts'
+import { WireError } from './protobuf.ts'
+import { type KeyRange, RANGE_QUERY, type RangeQuery } from './range.ts'
+import { RIGHTS_CHANGE, type RightsChange } from './rights.ts'
+
+const { First, Rights, EtcdRules } = Level
+
+export type Operation =
+  | PutOperation
+  | DeleteOperation
+  | CasOperation
+  | PutManyOperation
+  | CompactOperation
+  | TransactionOperation
+  | GrantLeaseOperation
+  | RevokeLeaseOperation
+  | RightsOperation
+
+// ---- keys ----
+
+/** A key and what it is set to. */
+export interface Put {
+  readonly key: Uint8Array
+  readonly value: Uint8Array
+  /** The id of the lease that the key gets. Default: none, even if it had one. */
+  readonly lease?: bigint | undefined
+}
+
+const PAIR: LeveledFields<Put> = {
+  key: [1, bytes, First],
+  value: [2, bytes, First],
+  lease: [3, unlessZero(leaseId), First],
+}
+
+interface PutOperation extends Put {
+  readonly type: 'put'
+  /** Respond with the entry that the write replaced. */
+  readonly previous?: boolean | undefined
+  /** Unless it is 0, the key gets a new lease of its own with this TTL. */
+  readonly ttlMs?: number | undefined
+}
+
+export const PUT: LeveledFields<PutOperation> = {
+  type: 'put',
+  ...PAIR,
+  previous: [4, bool, First],
+  ttlMs: [5, unlessZero(uint), First],
+}
+
+interface PutManyOperation {
+  readonly type: 'putMany'
+  readonly puts: readonly Put[]
+}
+
+export const pair: MessageType<Put> = leveled<Put>(PAIR)
+
+export const PUT_MANY: LeveledFields<PutManyOperation> = {
+  type: 'putMany',
+  puts: [1, list(pair, 'pairs'), First],
+}
+
+interface DeleteOperation {
+  readonly type: 'delete'
+  readonly key: Uint8Array
+  readonly previous?: boolean | undefined
+}
+
+export const DELETE: LeveledFields<DeleteOperation> = {
+  type: 'delete',
+  key: [1, bytes, First],
+  previous: [2, bool, First],
+}
+
+/** The condition of a compare-and-swap. */
+export type Expectation =
+  | { readonly type: 'value'; readonly value: Uint8Array }
+  | { readonly type: 'modRevision'; readonly modRevision: number }
+  | { readonly type: 'absent' }
+
+interface CasOperation {
+  readonly type: 'cas'
+  readonly key: Uint8Array
+  readonly expected: Expectation
+  readonly newValue: Uint8Array
+  readonly lease?: bigint | undefined
+  readonly previous?: boolean | undefined
+}
+
+const absence = mapped<boolean, { readonly type: 'absent' }>(
+  bool,
+  () => true,
+  (absent) => {
+    if (!absent) throw new WireError('the condition "absent" must be true')
+    return { type: 'absent' }
+  },
+)
+
+export const CAS: LeveledFields<CasOperation> = {
+  type: 'cas',
+  key: [1, bytes, First],
+  expected: leveledOneOf<Expectation>(
+    {
+      value: [2, bytes, First, 'value'],
+      modRevision: [3, uint, First, 'modRevision'],
+      absent: [4, absence, First],
+    },
+    { needed: 'a compare-and-swap has no condition' },
+  ),
+  newValue: [5, bytes, First],
+  lease: [6, unlessZero(leaseId), First],
+  previous: [7, bool, First],
+}
+
+/** Discards the history before a revision. */
+interface CompactOperation {
+  readonly type: 'compact'
+  readonly revision: number
+}
+
+export const COMPACT: LeveledFields<CompactOperation> = { type: 'compact', revision: [1, uint, First] }
+
+// ---- leases and users ----
+
+interface GrantLeaseOperation {
+  readonly type: 'grantLease'
+  /** 0n: the store chooses an id. */
+  readonly lease: bigint
+  readonly ttlMs: number
+}
+
+export const GRANT_LEASE: LeveledFields<GrantLeaseOperation> = {
+  type: 'grantLease',
+  lease: [1, leaseId, First],
+  ttlMs: [2, uint, First],
+}
+
+/** Ends a lease, and deletes its keys. */
+interface RevokeLeaseOperation {
+  readonly type: 'revokeLease'
+  readonly lease: bigint
+}
+
+export const REVOKE_LEASE: LeveledFields<RevokeLeaseOperation> = {
+  type: 'revokeLease',
+  lease: [1, leaseId, First],
+}
+
+/** Changes users and roles. */
+interface RightsOperation extends RightsChange {
+  readonly type: 'rights'
+}
+
+// ---- transactions ----
+
+/** If all conditions hold, `then` runs, else `otherwise`: atomically, under one revision. */
+export interface Transaction {
+  readonly conditions: readonly Condition[]
+  readonly then: readonly Step[]
+  readonly otherwise: readonly Step[]
+}
+
+/** A transaction that does nothing. */
+export const NO_STEPS: Transaction = Object.freeze({ conditions: [], then: [], otherwise: [] })
+
+/** The property that a condition compares. A key that does not exist has 0 for each number, and no value. */
+export type ConditionSubject = 'value' | 'version' | 'createRevision' | 'modRevision' | 'lease'
+/** Of the comparisons of a value, only `missingOrNotEqual` holds for a key that does not exist. */
+export type Comparison = 'equal' | 'notEqual' | 'less' | 'greater' | 'missingOrNotEqual'
+
+/** A condition of a transaction. It has to hold for every key of the range or, if there is none, for a key that does not exist. */
+export interface Condition extends KeyRange {
+  readonly subject: ConditionSubject
+  readonly comparison: Comparison
+  /** Bytes for a value, a bigint for a lease, else a number. */
+  readonly with: Uint8Array | number | bigint
+}
+
+/** The value that a condition compares with. */
+type Operand = {
+  readonly [Subject in ConditionSubject]: {
+    readonly type: Subject
+    readonly with: Subject extends 'value' ? Uint8Array : Subject extends 'lease' ? bigint : number
+  }
+}[ConditionSubject]
+
+const UNKNOWN_CONDITION = 'a condition compares something that this version does not know'
+
+const comparison = leveledEnum<Comparison>(
+  { equal: First, notEqual: First, less: First, greater: First, missingOrNotEqual: EtcdRules },
+  () => {
+    throw new WireError(UNKNOWN_CONDITION)
+  },
+)
+
+const condition: MessageType<Condition> = converted(
+  leveled<Omit<Condition, 'subject' | 'with'> & { readonly operand: Operand }>({
+    from: [1, bytes, First],
+    to: [2, optional(bytes), First],
+    comparison: [3, comparison, First],
+    operand: leveledOneOf<Operand>(
+      {
+        value: [4, bytes, First, 'with'],
+        version: [5, uint, First, 'with'],
+        createRevision: [6, uint, First, 'with'],
+        modRevision: [7, uint, First, 'with'],
+        lease: [8, leaseId, First, 'with'],
+      },
+      { needed: UNKNOWN_CONDITION },
+    ),
+  }),
+  ({ from, to, comparison, subject, with: value }: Condition) => ({
+    from,
+    to,
+    comparison,
+    operand: { type: subject, with: value } as Operand,
+  }),
+  ({ from, to, comparison, operand }) => ({
+    from,
+    to,
+    comparison,
+    subject: operand.type,
+    with: operand.with,
+  }),
+)
+
+/**
+ * A step of a transaction. Each sees the effects of those before it. `keepsValue`, `keepsLease` and `revision` are valid only with
+ * `etcdRules`, which carries their feature level.
+ */
+export type Step = PutStep | DeleteStep | RangeStep | NestedStep
+
+interface PutStep extends Put {
+  readonly type: 'put'
+  readonly previous: boolean
+  /** With either of these, the key must exist. */
+  readonly keepsValue?: boolean | undefined
+  readonly keepsLease?: boolean | undefined
+  /** Unless it is 0, the key gets a new lease of its own with this TTL, and keeps nothing. */
+  readonly ttlMs?: number | undefined
+}
+
+const putStep = leveled<Omit<PutStep, 'ttlMs'>>({
+  type: 'put',
+  ...PAIR,
+  previous: [4, bool, First],
+  keepsValue: [5, unlessZero(bool), First],
+  keepsLease: [6, unlessZero(bool), First],
+})
+
+/** On the wire it is a step of its own, which older nodes refuse. They would ignore a new field, and keep the key forever. */
+interface PutWithTtlStep extends Omit<PutStep, 'type' | 'lease' | 'keepsValue' | 'keepsLease'> {
+  readonly type: 'putWithTtl'
+}
+
+const putWithTtlStep = leveled<PutWithTtlStep>({
+  type: 'putWithTtl',
+  key: [1, bytes, First],
+  value: [2, bytes, First],
+  ttlMs: [3, unlessZero(uint), First],
+  previous: [4, bool, First],
+})
+
+interface DeleteStep extends KeyRange {
+  readonly type: 'delete'
+  readonly previous: boolean
+}
+
+const deleteStep = leveled<DeleteStep>({
+  type: 'delete',
+  from: [1, bytes, First],
+  to: [2, optional(bytes), First],
+  previous: [3, bool, First],
+})
+
+interface RangeStep extends RangeQuery {
+  readonly type: 'range'
+  /** The revision to read at, from before the transaction. Default: the present. */
+  readonly revision?: number | undefined
+}
+
+const rangeStep = leveled<RangeStep>({
+  type: 'range',
+  ...withLevels<RangeQuery>(RANGE_QUERY, {
+    from: First,
+    to: First,
+    limit: First,
+    reverse: First,
+    keysOnly: First,
+    countOnly: First,
+    total: First,
+    delimiter: First,
+    minModRevision: First,
+    maxModRevision: First,
+    minCreateRevision: First,
+    maxCreateRevision: First,
+    foldAfter: First,
+    changes: First,
+  }),
+  revision: [15, unlessZero(uint), First],
+})
+
+interface NestedStep extends Transaction {
+  readonly type: 'transaction'
+}
+
+const nestedStep: MessageType<NestedStep> = depthLimited(
+  leveled<NestedStep>(() => ({ type: 'transaction', ...TRANSACTION })),
+)
+
+const steps = leveledOneOf<Step | PutWithTtlStep>(
+  {
+    put: [1, putStep, First],
+    delete: [2, deleteStep, First],
+    range: [3, rangeStep, First],
+    transaction: [4, nestedStep, First],
+    putWithTtl: [5, putWithTtlStep, EtcdRules],
+  },
+  { once: 'a step', needed: 'a transaction has a step that this version does not know' },
+)
+
+const step = converted<Step | PutWithTtlStep, Step>(
+  { ...union(steps), levelOf: steps.levelOf },
+  (given) => (given.type === 'put' && given.ttlMs ? { ...given, type: 'putWithTtl' } : given),
+  (found) => (found.type === 'putWithTtl' ? { ...found, type: 'put' } : found),
+)
+
+const TRANSACTION: LeveledFields<Transaction> = {
+  conditions: [1, list(condition, 'conditions'), First],
+  then: [2, list(step, 'steps'), First],
+  otherwise: [3, list(step, 'steps'), First],
+}
+
+export const transaction: MessageType<Transaction> = depthLimited(leveled<Transaction>(TRANSACTION))
+
+/** The deepest nesting of transactions. */
+export const MOST_LEVELS = 8
+export const TOO_MANY_LEVELS = `transactions can be nested at most ${MOST_LEVELS} levels deep`
+
+/** The number of transactions that are being read, each nested in the one before. */
+let depth = 0
+
+function depthLimited<T extends Transaction>(type: MessageType<T>): MessageType<T> {
+  const readFrom: typeof type.readFrom = (reader) => {
+    if (depth === MOST_LEVELS) throw new WireError(TOO_MANY_LEVELS)
+    depth++
+    try {
+      return type.readFrom(reader)
+    } finally {
+      depth--
+    }
+  }
+  return { ...type, ...messageOf({ ...type, readFrom }) }
+}
+
+interface TransactionOperation extends Transaction {
+  readonly type: 'transaction'
+  /** The transaction is refused if its response could be larger. */
+  readonly maxAnswerBytes: number
+  /** See `Transactions`. */
+  readonly etcdRules?: boolean | undefined
+}
+
+/** The operation as it is encoded: the transaction is a message in it. */
+export interface EncodedTransaction extends Omit<TransactionOperation, 'type' | keyof Transaction> {
+  readonly transaction: Transaction | undefined
+}
+
+/** TransactionRequest has the same numbers, and its header in field 3. */
+export const ENCODED_TRANSACTION: LeveledFields<EncodedTransaction> = {
+  transaction: [1, optional(transaction, 'a transaction'), First],
+  maxAnswerBytes: [2, uint, First],
+  etcdRules: [4, unlessZero(bool), EtcdRules],
+}
+
+/** Converts the operation to the form in which it is encoded. */
+export function encodedTransaction(operation: TransactionOperation): EncodedTransaction {
+  const { maxAnswerBytes, etcdRules } = operation
+  return { transaction: operation, maxAnswerBytes, etcdRules }
+}
+
+/** The inverse of `encodedTransaction`. */
+export function transactionOperation({
+  transaction = NO_STEPS,
+  maxAnswerBytes,
+  etcdRules,
+}: EncodedTransaction): TransactionOperation {
+  const { conditions, then, otherwise } = transaction
+  return etcdRules
+    ? { type: 'transaction', conditions, then, otherwise, maxAnswerBytes, etcdRules }
+    : { type: 'transaction', conditions, then, otherwise, maxAnswerBytes }
+}
+
+// ---- all operations ----
+
+/** The operation of a command, with the field numbers of Command in kv.proto. */
+export const OPERATION = leveledOneOf<Operation>(
+  {
+    put: [4, leveled<PutOperation>(PUT), First],
+    delete: [5, leveled<DeleteOperation>(DELETE), First],
+    cas: [6, leveled<CasOperation>(CAS), First],
+    putMany: [7, leveled<PutManyOperation>(PUT_MANY), First],
+    compact: [8, leveled<CompactOperation>(COMPACT), First],
+    transaction: [
+      9,
+      converted(leveled<EncodedTransaction>(ENCODED_TRANSACTION), encodedTransaction, transactionOperation),
+      First,
+    ],
+    grantLease: [10, leveled<GrantLeaseOperation>(GRANT_LEASE), First],
+    revokeLease: [11, leveled<RevokeLeaseOperation>(REVOKE_LEASE), First],
+    rights: [12, leveled<RightsOperation>({ type: 'rights', ...RIGHTS_CHANGE }), Rights],
+  },
+  { once: 'an operation', needed: 'a command has no operation that this version knows' },
+)
+
+/** Returns the feature level that a cluster needs for an operation. Check the nesting of a transaction first. */
+export const featureLevelOf: (operation: Operation) => number = OPERATION.levelOf
