@@ -15,6 +15,8 @@
 export class SetHash {
   #low: number
   #high: number
+  /** The element that is being mixed. Kept to avoid an allocation for each one. */
+  readonly #words = new Int32Array(10)
 
   constructor(value = 0n) {
     this.#low = Number(value & 0xffff_ffffn) | 0
@@ -28,14 +30,40 @@ export class SetHash {
 
   /** Adds an element. Numbers that its kind has no use for are 0. */
   add(kind: number, checksum: number, a: number, b: number, c: number, d: number): void {
-    this.#low = (this.#low + lane(LOW_SEED, kind, checksum, a, b, c, d)) | 0
-    this.#high = (this.#high + lane(HIGH_SEED, kind, checksum, a, b, c, d)) | 0
+    this.#change(1, kind, checksum, a, b, c, d)
   }
 
   /** Takes an element out that was added with the same arguments. */
   subtract(kind: number, checksum: number, a: number, b: number, c: number, d: number): void {
-    this.#low = (this.#low - lane(LOW_SEED, kind, checksum, a, b, c, d)) | 0
-    this.#high = (this.#high - lane(HIGH_SEED, kind, checksum, a, b, c, d)) | 0
+    this.#change(-1, kind, checksum, a, b, c, d)
+  }
+
+  /** MurmurHash3 with a seed for each lane. A round is one-to-one in the hash as well as in the word. */
+  #change(sign: 1 | -1, kind: number, checksum: number, a: number, b: number, c: number, d: number): void {
+    const words = this.#words
+    // The array keeps the lower 32 bits of what it is given.
+    words[0] = kind
+    words[1] = a
+    words[2] = a / 2 ** 32
+    words[3] = b
+    words[4] = b / 2 ** 32
+    words[5] = c
+    words[6] = c / 2 ** 32
+    words[7] = d
+    words[8] = d / 2 ** 32
+    words[9] = checksum
+    let low = LOW_SEED
+    let high = HIGH_SEED
+    for (let i = 0; i < words.length; i++) {
+      let word = Math.imul(words[i]!, 0xcc9e_2d51)
+      word = Math.imul((word << 15) | (word >>> 17), 0x1b87_3593)
+      low ^= word
+      high ^= word
+      low = (Math.imul((low << 13) | (low >>> 19), 5) + 0xe654_6b64) | 0
+      high = (Math.imul((high << 13) | (high >>> 19), 5) + 0xe654_6b64) | 0
+    }
+    this.#low = (this.#low + sign * finalized(low)) | 0
+    this.#high = (this.#high + sign * finalized(high)) | 0
   }
 }
 
@@ -53,37 +81,9 @@ export const ElementKind = {
 const LOW_SEED = 0x9e37_79b9
 const HIGH_SEED = 0x7f4a_7c15
 
-function lane(
-  seed: number,
-  kind: number,
-  checksum: number,
-  a: number,
-  b: number,
-  c: number,
-  d: number,
-): number {
-  let hash = mix(seed, kind)
-  hash = mixNumber(hash, a)
-  hash = mixNumber(hash, b)
-  hash = mixNumber(hash, c)
-  hash = mixNumber(hash, d)
-  hash = mix(hash, checksum)
-  // The finalizer of MurmurHash3: every bit of the input changes about half of the output's.
-  hash = Math.imul(hash ^ (hash >>> 16), 0x85eb_ca6b)
+/** The finalizer of MurmurHash3: every bit of the input changes about half of the output's. */
+function finalized(mixed: number): number {
+  let hash = Math.imul(mixed ^ (mixed >>> 16), 0x85eb_ca6b)
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2_ae35)
   return hash ^ (hash >>> 16)
-}
-
-/** Mixes in a number of up to 53 bits. */
-function mixNumber(hash: number, value: number): number {
-  return mix(mix(hash, value | 0), (value / 0x1_0000_0000) | 0)
-}
-
-/** One round of MurmurHash3: one-to-one in `hash` as well as in `word`. */
-function mix(hash: number, word: number): number {
-  let scrambled = Math.imul(word, 0xcc9e_2d51)
-  scrambled = (scrambled << 15) | (scrambled >>> 17)
-  let mixed = hash ^ Math.imul(scrambled, 0x1b87_3593)
-  mixed = (mixed << 13) | (mixed >>> 19)
-  return (Math.imul(mixed, 5) + 0xe654_6b64) | 0
 }
