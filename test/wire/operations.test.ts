@@ -1,0 +1,212 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { decodeCommand, encodeCommand } from '../../src/wire/command.ts'
+import { Level } from '../../src/wire/feature-level.ts'
+import { featureLevelOfMirroring, type MirroringChange } from '../../src/wire/mirroring.ts'
+import { featureLevelOf } from '../../src/wire/operations.ts'
+import { loadProtos } from '../../src/wire/proto.ts'
+import { NO_BYTES, Writer } from '../../src/wire/protobuf.ts'
+import {
+  type Condition,
+  NO_STEPS,
+  type Operation,
+  type Step,
+  type Transaction,
+} from '../../src/wire/types.ts'
+import { grantLeaseRequest, revokeLeaseRequest } from '../../src/wire/unary/leases.ts'
+import { changeRightsRequest } from '../../src/wire/unary/rights.ts'
+import * as writes from '../../src/wire/unary/writes.ts'
+
+const key = Buffer.from('k')
+
+describe('the feature level', () => {
+  const put: Step = { type: 'put', key, value: key, previous: true }
+  const equal: Condition = { from: key, to: undefined, subject: 'value', comparison: 'equal', with: key }
+  const transaction = (parts: Partial<Transaction>, etcdRules?: boolean): Operation & Step => ({
+    type: 'transaction',
+    maxAnswerBytes: 1,
+    etcdRules,
+    ...NO_STEPS,
+    ...parts,
+  })
+
+  it('is the first one for operations that every release knows', () => {
+    const operations: Operation[] = [
+      { type: 'put', key, value: key, previous: true, lease: 1n, ttlMs: 1 },
+      { type: 'putMany', puts: [{ key, value: key, lease: 1n }] },
+      { type: 'delete', key, previous: true },
+      { type: 'cas', key, expected: { type: 'absent' }, newValue: key },
+      { type: 'compact', revision: 1 },
+      { type: 'grantLease', lease: 1n, ttlMs: 1 },
+      { type: 'revokeLease', lease: 1n },
+      transaction({ conditions: [equal], then: [put, { ...put, ttlMs: 0 }] }, false),
+    ]
+    for (const operation of operations) assert.equal(featureLevelOf(operation), Level.First, operation.type)
+  })
+
+  it('follows a newer operation, field, step or enum value, at any depth', () => {
+    const change = { action: 'enable', user: '', role: '', password: NO_BYTES, permission: null }
+    assert.equal(featureLevelOf({ type: 'rights', ...change }), Level.Rights)
+    assert.equal(featureLevelOf(transaction({}, true)), Level.EtcdRules)
+    const newer: Partial<Transaction>[] = [
+      { conditions: [equal, { ...equal, comparison: 'missingOrNotEqual' }] },
+      { then: [{ ...put, ttlMs: 1 }, put] },
+      { otherwise: [put, { ...put, ttlMs: 1 }] },
+    ]
+    for (const parts of newer) {
+      assert.equal(featureLevelOf(transaction(parts)), Level.EtcdRules)
+      const nested = transaction({ then: [transaction({ otherwise: [transaction(parts)] })] })
+      assert.equal(featureLevelOf(nested), Level.EtcdRules)
+    }
+  })
+
+  it('of a change of mirroring counts only the fields that are set', () => {
+    const follow = { type: 'follow', source: 's', sourceId: key, prefix: key } as const
+    const levels: [MirroringChange, Level][] = [
+      [{ type: 'setArchive', archive: undefined }, Level.EtcdRules],
+      [{ ...follow, sourceAncestors: [], mayRecopy: false }, Level.EtcdRules],
+      [{ ...follow, sourceIdentity: NO_BYTES }, Level.Identity],
+      [{ ...follow, sourceAncestors: [{ clusterId: key }] }, Level.Identity],
+      [{ ...follow, mayRecopy: true }, Level.Identity],
+      [{ type: 'identify', identity: key, clockRevision: 0 }, Level.Identity],
+      [{ type: 'stop', source: '', reason: '' }, Level.Identity],
+      [{ type: 'archived', sequence: 0 }, Level.Identity],
+    ]
+    for (const [change, level] of levels) assert.equal(featureLevelOfMirroring(change), level, change.type)
+  })
+})
+
+interface ProtoField {
+  readonly name: string
+  readonly number: number
+  readonly type: string
+  readonly typeName: string
+}
+
+interface ProtoType {
+  readonly field: readonly ProtoField[]
+  readonly value: readonly { readonly number: number }[]
+}
+
+function protoType(name: string): ProtoType {
+  return (loadProtos()[`balsa.v1.${name}`] as unknown as { type: ProtoType }).type
+}
+
+/** Fields without which a message is invalid or changes its form. They include a member of each oneof. */
+const REQUIRED: Readonly<Record<string, readonly string[]>> = {
+  Command: ['compact'],
+  CompareAndSwapOperation: ['absent'],
+  CompareAndSwapRequest: ['absent'],
+  Condition: ['version'],
+  Step: ['delete'],
+  PutWithTtlStep: ['ttlMs'],
+  TransactionOperation: ['transaction'],
+  TransactionRequest: ['transaction', 'maxAnswerBytes'],
+}
+
+/** The property for a field of the .proto files, where the names differ. */
+const RENAMED: Readonly<Record<string, string>> = {
+  'PutStep.keepValue': 'keepsValue',
+  'PutStep.keepLease': 'keepsLease',
+  'Condition.value': 'with',
+  'Condition.version': 'with',
+  'Condition.createRevision': 'with',
+  'Condition.modRevision': 'with',
+  'Condition.lease': 'with',
+}
+
+/** A message with its required fields and one more. */
+interface Sample {
+  readonly path: string
+  readonly bytes: Buffer
+  /** For a field in the .proto file: text that the decoded value must contain. */
+  readonly shows?: string
+  /** For a field number that is not in the .proto file: the message without it. */
+  readonly without?: Buffer
+}
+
+function encoded(number: number, value: number | Uint8Array): Buffer {
+  const writer = new Writer()
+  if (typeof value === 'number') writer.uint(number, value)
+  else writer.bytes(number, value)
+  return writer.finish()
+}
+
+/** Encodes the required fields of a message, except those that `other` replaces. */
+function required(message: string, other?: ProtoField): Buffer {
+  const isReplaced = other?.type === 'TYPE_MESSAGE' && (message === 'Command' || message === 'Step')
+  const fields = protoType(message).field.filter(
+    (field) => REQUIRED[message]?.includes(field.name) && field !== other && !isReplaced,
+  )
+  return Buffer.concat(
+    fields.map(({ number, type }) => encoded(number, type === 'TYPE_MESSAGE' ? NO_BYTES : 1)),
+  )
+}
+
+/** Yields a sample for each field, enum value and unused field number of a message and of those in it. */
+function* samples(message: string, outer: readonly string[] = []): Iterable<Sample> {
+  if (outer.includes(message)) return
+  const { field: fields } = protoType(message)
+  for (const field of fields) {
+    const { name, number, type, typeName } = field
+    const path = `${message}.${name}`
+    const set = (value: number | Uint8Array): Buffer =>
+      Buffer.concat([required(message, field), encoded(number, value)])
+    const property = `"${RENAMED[path] ?? name}":`
+    if (type === 'TYPE_MESSAGE') {
+      // The .proto file declares these as PutOperation, but only the fields of a Pair count.
+      const inner = path === 'PutManyOperation.puts' ? 'Pair' : typeName
+      for (const sample of samples(inner, [...outer, message]))
+        yield { ...sample, bytes: set(sample.bytes), ...(sample.without && { without: set(sample.without) }) }
+    } else if (type === 'TYPE_ENUM') {
+      for (const value of protoType(typeName).value) yield { path, bytes: set(value.number), shows: property }
+    } else if (type === 'TYPE_BOOL') {
+      yield { path, bytes: set(1), shows: name === 'absent' ? '"absent"' : `${property}true` }
+    } else if (type === 'TYPE_UINT64') yield { path, bytes: set(77), shows: `${property}77` }
+    else yield { path, bytes: set(key), shows: property + JSON.stringify(type === 'TYPE_STRING' ? 'k' : key) }
+  }
+  const without = required(message)
+  for (let number = 1; number < 32; number++) {
+    if (fields.some((field) => field.number === number)) continue
+    for (const value of [1, key])
+      yield {
+        path: `${message} field ${number}`,
+        bytes: Buffer.concat([without, encoded(number, value)]),
+        without,
+      }
+  }
+}
+
+describe('the descriptions of operations have the same fields as kv.proto', () => {
+  const codecs: Record<string, { decode(bytes: Uint8Array): unknown; encode(value: never): Uint8Array }> = {
+    Command: { decode: decodeCommand, encode: encodeCommand },
+    PutRequest: writes.putRequest,
+    PutManyRequest: writes.putManyRequest,
+    DeleteRequest: writes.deleteRequest,
+    CompareAndSwapRequest: writes.compareAndSwapRequest,
+    TransactionRequest: writes.transactionRequest,
+    CompactRequest: writes.compactRequest,
+    GrantLeaseRequest: grantLeaseRequest,
+    RevokeLeaseRequest: revokeLeaseRequest,
+    RightsChange: changeRightsRequest,
+  }
+  for (const [message, codec] of Object.entries(codecs)) {
+    it(message, () => {
+      for (const { path, bytes, shows, without } of samples(message)) {
+        const value = codec.decode(bytes)
+        if (without !== undefined) {
+          assert.deepEqual(value, codec.decode(without), `${path} is missing in kv.proto`)
+          continue
+        }
+        const text = JSON.stringify(value, (_, part: unknown) =>
+          typeof part === 'bigint' ? Number(part) : part,
+        )
+        assert.ok(
+          text.includes(shows!),
+          `${path} is missing in the description, or has another number or type`,
+        )
+        assert.deepEqual(codec.decode(codec.encode(value as never)), value, path)
+      }
+    })
+  }
+})
