@@ -3,10 +3,11 @@ import type { NodeConfig } from '../config/config.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { Callers } from '../services/callers.ts'
 import type { NodeDescription, ReadStatus } from '../services/cluster-service.ts'
-import type { Forwarder } from '../services/forwarder.ts'
-import type { Caller, Ways } from '../services/routed-request.ts'
+import type { PeerChannels } from '../services/peer-channels.ts'
+import type { Caller } from '../rpc/message-stream.ts'
+import type { Router } from '../services/router.ts'
 import type { AnswerOf, Api, RequestOf } from './api.ts'
-import type { RecordingNode } from './raft/recorder.ts'
+import type { RaftRecorder } from './raft/recorder.ts'
 import type { ControlNode } from './raft/types.ts'
 
 /** The parts of a node that the console's methods use. */
@@ -15,12 +16,12 @@ export interface ConsoleParts {
   readonly description: NodeDescription
   readonly readStatus: ReadStatus
   readonly replica: Replica
-  readonly core: Pick<RecordingNode, 'report' | 'now'>
+  readonly recorder: Pick<RaftRecorder, 'report' | 'now'>
   /** Undefined unless the node belongs to a local cluster. */
   readonly controlNode: ControlNode | undefined
-  readonly ways: Ways
+  readonly router: Router
   readonly callers: Callers
-  readonly forwarder: Forwarder
+  readonly channels: PeerChannels
   readonly clock: Clock
 }
 

@@ -4,8 +4,7 @@ import type { CallStatus } from '../rpc/trailers.ts'
 import type { UnaryHandler } from '../rpc/unary-call.ts'
 import { EtcdError, errors } from './errors.ts'
 import type { Method } from './messages.ts'
-import type { Caller } from '../services/routed-request.ts'
-import type { IncomingStream } from '../rpc/message-stream.ts'
+import type { Caller, IncomingStream } from '../rpc/message-stream.ts'
 
 /** Answers a request. Resolves to the response: encoded, or as an object with the fields that are not empty. Rejects with EtcdError. */
 export type Answer<Request = never> = (

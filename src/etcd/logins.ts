@@ -1,6 +1,5 @@
-import type { Asking } from '../rpc/message-stream.ts'
+import type { Caller } from '../rpc/message-stream.ts'
 import type { Callers } from '../services/callers.ts'
-import type { Caller } from '../services/routed-request.ts'
 import { RENEWED_MS } from '../wire/token.ts'
 import type { ReadAnswer, ReadRequest } from '../wire/reads.ts'
 import type { CommandResult, Operation } from '../wire/types.ts'
@@ -38,7 +37,7 @@ export class Logins {
   }
 
   /** Somebody asks for something. */
-  used({ authorization, peerName }: Asking): void {
+  used({ authorization, peerName }: Caller): void {
     if (authorization === undefined || !/^bearer /i.test(authorization)) return
     const now = Date.now()
     if (now < (this.#renewAt.get(authorization) ?? 0)) return

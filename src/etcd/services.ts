@@ -1,7 +1,7 @@
 import type { PackageDefinition } from '@grpc/proto-loader'
 import type { UnaryHandler } from '../rpc/unary-call.ts'
 import type { Callers } from '../services/callers.ts'
-import type { Ways } from '../services/routed-request.ts'
+import type { Router } from '../services/router.ts'
 import type { MemberStatus } from '../wire/members.ts'
 import { Writer } from '../wire/protobuf.ts'
 import { authAnswers } from './admin/auth.ts'
@@ -21,7 +21,7 @@ import { unaryHandler, type Answer, responsesHandler, type EtcdStream } from './
 import { etcdNews, WatchStream } from './watch.ts'
 
 export interface EtcdServicesParts extends Omit<EtcdNodeParts, 'store' | 'callers'> {
-  readonly ways: Ways
+  readonly router: Router
   readonly callers: Callers
   readonly writeSnapshot: WriteSnapshot
   /** True if the port for clients has TLS, and that for nodes. */
@@ -39,14 +39,14 @@ export interface EtcdServices {
 
 /** Makes all services of etcd's API (see docs/etcd.md), as a translation on top of Balsa's store. */
 export function etcdServices({
-  ways,
+  router,
   callers,
   tls,
   writeSnapshot,
   ...parts
 }: EtcdServicesParts): EtcdServices {
   const protos = loadEtcdProtos()
-  const store = new EtcdStore({ ...ways, callers })
+  const store = new EtcdStore(router, callers)
   // Some clients only ever watch, or ask for the status. Their tokens live on, too.
   const users: Pick<Callers, 'userOf' | 'userWith' | 'expiryOf'> = {
     userOf(asking) {

@@ -80,6 +80,11 @@ export class PlacedWrites<Caller> {
     return this.#held.length
   }
 
+  /** The newest held write; 0 if there is none. */
+  get newest(): LogIndex {
+    return this.#held.at(-1)?.index ?? 0
+  }
+
   /** The newest held write of a key; 0 if there is none. */
   newestOf(key: string): LogIndex {
     return this.#byKey.get(key) ?? 0

@@ -1,4 +1,5 @@
 import { assert } from './assert.ts'
+import { FollowerReads } from './reads.ts'
 import type { RaftState } from './state.ts'
 import type { RoleBehaviour, Transition } from './role.ts'
 import type { AppendEntries, Heartbeat, Message } from './messages.ts'
@@ -7,15 +8,21 @@ import type { LogIndex, LogPosition, NodeId } from './types.ts'
 /** A follower (§3.4). It accepts entries from the leader, and starts an election if it hears from none for too long. */
 export class Follower implements RoleBehaviour {
   readonly role = 'follower'
+  readonly reads: FollowerReads
   readonly #state: RaftState
   #ticksSinceLeader = 0
   #electionTimeout: number
   /** True if this node has voted for a candidate and has heard from no leader since. */
   #voted = false
+  /** The last entry known to match the log of this term's leader. */
+  #matchIndex: LogIndex = 0
+  /** The highest commitIndex heard of in this term. It may be beyond `#matchIndex`. */
+  #leaderCommit: LogIndex = 0
 
   /** @param firstTimeout ticks to wait for the first message of a leader; by default an election time-out */
   constructor(state: RaftState, firstTimeout = state.drawElectionTimeout()) {
     this.#state = state
+    this.reads = new FollowerReads(state)
     this.#electionTimeout = firstTimeout
   }
 
@@ -28,6 +35,7 @@ export class Follower implements RoleBehaviour {
 
   tick(): Transition {
     const { durability } = this.#state
+    this.reads.tick()
     // The candidate cannot receive this vote, and so cannot win by it, before it is on disk.
     if (this.#voted && durability.busy) this.#ticksSinceLeader = 0
     else this.#ticksSinceLeader++
@@ -47,6 +55,10 @@ export class Follower implements RoleBehaviour {
       case 'heartbeat':
         this.#hearFrom(message.from)
         this.#heartbeat(message)
+        return
+      case 'readIndexReply':
+        this.learnCommit(message.leaderCommit)
+        this.reads.replied(message)
         return
       case 'vote':
         // Only granted votes get here. Give the chosen candidate time to win before campaigning against it.
@@ -75,7 +87,17 @@ export class Follower implements RoleBehaviour {
   }
 
   leave(): void {
+    this.reads.refuseAll()
     this.#state.forgetLeader()
+  }
+
+  /**
+   * Commit rule (Figure 3.1, step 5): follow the leader's commitIndex, but only as far as this log is known to match that
+   * leader's. It may differ after that.
+   */
+  learnCommit(leaderCommit: LogIndex): void {
+    if (leaderCommit > this.#leaderCommit) this.#leaderCommit = leaderCommit
+    this.#state.commit(Math.min(this.#leaderCommit, this.#matchIndex))
   }
 
   /**
@@ -86,7 +108,9 @@ export class Follower implements RoleBehaviour {
    * is alive, its next message cancels this, and nodes that still hear it grant no pre-vote (§4.2.3, §9.6).
    */
   linkLost(peer: NodeId): void {
-    if (peer !== this.#state.leader || !this.followsLiveLeader()) return
+    if (peer !== this.#state.leader) return
+    this.reads.refuseAll()
+    if (!this.followsLiveLeader()) return
     const { electionTicks } = this.#state.options
     const wait = 1 + this.#state.abstention.ticksLeft + this.#state.campaignTurn()
     const left = this.#electionTimeout - this.#ticksSinceLeader
@@ -176,10 +200,9 @@ export class Follower implements RoleBehaviour {
     const fresh = entries.findIndex((entry) => log.termAt(entry.index) !== entry.term)
     if (fresh !== -1) this.#state.replaceAfter(predecessor(message, fresh), entries.slice(fresh))
 
-    // Commit rule (Figure 3.1, step 5): follow the leader's commitIndex, but only up to the last entry of this message.
-    // The log may differ from the leader's after that.
     const matchIndex = prevLogIndex + entries.length
-    this.#state.commit(Math.min(message.leaderCommit, matchIndex))
+    if (matchIndex > this.#matchIndex) this.#matchIndex = matchIndex
+    this.learnCommit(message.leaderCommit)
     this.#acknowledge(from, matchIndex)
   }
 

@@ -65,6 +65,24 @@ export interface HeartbeatReply extends Envelope {
   readonly lowSpaceBytes?: number
   /** Not part of the algorithm: writes that the sender holds, and that the leader should append. */
   readonly held?: readonly Uint8Array[]
+  /** Not part of the algorithm: the oldest revision at which a client has read a page here since the last reply. */
+  readonly scannedRevision?: number
+}
+
+/** A follower or learner asks the leader how far it must apply the log before it serves some reads (§6.4). */
+export interface ReadIndex extends Envelope {
+  readonly type: 'readIndex'
+  /** Identifies the request. Never reused, not even after a restart. */
+  readonly context: number
+}
+
+export interface ReadIndexReply extends Envelope {
+  readonly type: 'readIndexReply'
+  readonly context: number
+  /** Covers every write that was acknowledged before the request was sent. It may not be committed yet. */
+  readonly index: LogIndex
+  /** The leader's commitIndex, however much of the log the follower has. */
+  readonly leaderCommit: LogIndex
 }
 
 /** A leader transfers its leadership: the receiver has its whole log, and must campaign at once (§3.10). */
@@ -80,3 +98,5 @@ export type Message =
   | Heartbeat
   | HeartbeatReply
   | TimeoutNow
+  | ReadIndex
+  | ReadIndexReply

@@ -1,3 +1,5 @@
+import type { ReadIndexReply } from './messages.ts'
+import type { RaftState } from './state.ts'
 import type { LogIndex } from './types.ts'
 
 interface Round {
@@ -22,11 +24,23 @@ export class ReadRounds {
   #context: number
   #underWay: Round | undefined
   #waiting: number[] = []
+  /** True if a follower's request waits for the next round. */
+  #isRequested = false
   #confirmed: Round[] = []
 
   /** @param lastContext the last context that this node has used */
   constructor(lastContext: number) {
     this.#context = lastContext
+  }
+
+  /** True if reads wait for a round, and none is in progress. */
+  get isDue(): boolean {
+    return this.#underWay === undefined && (this.#waiting.length > 0 || this.#isRequested)
+  }
+
+  /** True while a round waits for a majority. */
+  get isUnderWay(): boolean {
+    return this.#underWay !== undefined
   }
 
   /** The newest context in use. */
@@ -38,21 +52,23 @@ export class ReadRounds {
     this.#waiting.push(id)
   }
 
+  /** Asks for a round on behalf of a follower. Returns the context that it will have. */
+  request(): number {
+    this.#isRequested = true
+    return this.#context + 1
+  }
+
   /** Adds a read that needs no round, because the leader's lease holds (§6.4.1). */
   addConfirmed(id: number, commitIndex: LogIndex): void {
     this.#confirmed.push({ context: this.#context, index: commitIndex, ids: [id] })
   }
 
-  /**
-   * Starts a round for the waiting reads, unless one is in progress. If it returns true, the caller must send
-   * heartbeats with the new context.
-   */
-  begin(commitIndex: LogIndex): boolean {
-    if (this.#underWay !== undefined || this.#waiting.length === 0) return false
+  /** Starts a round for the waiting reads. The caller must send heartbeats with the new context. */
+  begin(commitIndex: LogIndex): void {
+    this.#isRequested = false
     this.#context++
     this.#underWay = { context: this.#context, index: commitIndex, ids: this.#waiting }
     this.#waiting = []
-    return true
   }
 
   /** A majority has confirmed the leader up to this context. Returns true if that ended the current round. */
@@ -63,13 +79,10 @@ export class ReadRounds {
     return true
   }
 
-  /** Removes and returns the reads that can be served once everything up to `lastApplied` is applied. */
-  takeServable(lastApplied: LogIndex): number[] {
-    const ids: number[] = []
-    while (this.#confirmed.length > 0 && this.#confirmed[0]!.index <= lastApplied) {
-      ids.push(...this.#confirmed.shift()!.ids)
-    }
-    return ids
+  /** Hands out the reads whose round is confirmed and whose index is applied. */
+  serve(state: Pick<RaftState, 'lastApplied' | 'output'>): void {
+    while (this.#confirmed.length > 0 && this.#confirmed[0]!.index <= state.lastApplied)
+      state.output.serveReads(this.#confirmed.shift()!.ids)
   }
 
   /** Removes and returns all reads that were not served, because the leader steps down. */
@@ -83,5 +96,88 @@ export class ReadRounds {
     this.#underWay = undefined
     this.#waiting = []
     return ids
+  }
+}
+
+/** Reads that have their index, and the tick at which they got it. */
+interface Indexed {
+  readonly index: LogIndex
+  readonly ids: readonly number[]
+  readonly since: number
+}
+
+/**
+ * Linearizable reads at a follower or learner (§6.4).
+ *
+ * 1. It asks the leader for a read index. One request is in flight at a time; reads that arrive meanwhile share the next one,
+ *    because an index covers only what was acknowledged before it was requested.
+ * 2. It serves the reads once its own state machine has applied that index.
+ *
+ * Reads are refused if either step takes too long. Their callers can then go to the leader.
+ */
+export class FollowerReads {
+  readonly #state: RaftState
+  #ticks = 0
+  #waiting: number[] = []
+  #requested:
+    { readonly context: number; readonly ids: readonly number[]; readonly since: number } | undefined
+  #indexed: Indexed[] = []
+  /** This node has lagged. It refuses reads at once until it has applied this index. */
+  #behind: LogIndex = 0
+
+  constructor(state: RaftState) {
+    this.#state = state
+  }
+
+  add(id: number): void {
+    const { leader, lastApplied, output } = this.#state
+    if (leader === undefined || lastApplied < this.#behind) return output.refuseReads([id])
+    this.#waiting.push(id)
+    this.#request()
+  }
+
+  replied({ context, index }: ReadIndexReply): void {
+    // Any other reply is a duplicate, or belongs to reads that were refused or to an earlier run of this node.
+    if (context !== this.#requested?.context) return
+    this.#indexed.push({ index, ids: this.#requested.ids, since: this.#ticks })
+    this.#requested = undefined
+    this.#request()
+    this.serve()
+  }
+
+  /** Hands out the reads whose index is applied. */
+  serve(): void {
+    while (this.#indexed.length > 0 && this.#indexed[0]!.index <= this.#state.lastApplied)
+      this.#state.output.serveReads(this.#indexed.shift()!.ids)
+  }
+
+  tick(): void {
+    const ticks = ++this.#ticks
+    const [oldest] = this.#indexed
+    if (oldest !== undefined && ticks - oldest.since > 2 * this.#state.options.heartbeatTicks) {
+      this.#behind = this.#indexed.at(-1)!.index
+      this.refuseAll()
+    } else if (
+      this.#requested !== undefined &&
+      ticks - this.#requested.since > this.#state.options.electionTicks
+    )
+      this.refuseAll()
+  }
+
+  refuseAll(): void {
+    const indexed = this.#indexed.flatMap(({ ids }) => ids)
+    this.#state.output.refuseReads([...indexed, ...(this.#requested?.ids ?? []), ...this.#waiting])
+    this.#indexed = []
+    this.#requested = undefined
+    this.#waiting = []
+  }
+
+  #request(): void {
+    if (this.#requested !== undefined || this.#waiting.length === 0) return
+    const { id, leader, currentTerm, output } = this.#state
+    const context = ++this.#state.lastReadRequest
+    this.#requested = { context, ids: this.#waiting, since: this.#ticks }
+    this.#waiting = []
+    output.send({ type: 'readIndex', from: id, to: leader!, term: currentTerm, context })
   }
 }

@@ -1,10 +1,8 @@
-import type { LogEntry, LogIndex } from '../raft/types.ts'
+import type { LogIndex } from '../raft/types.ts'
 import type { StateInForce } from './state/state-in-force.ts'
 
 /** The part of the log that this node has applied, for requests that have to wait for it. */
 export class AppliedLog {
-  /** Called right after each entry is applied. */
-  observer: ((entry: LogEntry) => void) | undefined
   readonly #state: StateInForce
   #waiting: { readonly upTo: LogIndex; readonly run: () => void }[] = []
 

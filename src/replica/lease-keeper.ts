@@ -10,7 +10,7 @@ import type { LeaseQuery, LeaseStatus } from '../wire/leases.ts'
 import { answerTooLarge, readResultSize } from '../wire/reads.ts'
 import { KV_LIMITS } from '../kv/limits.ts'
 import { isOfToken } from '../wire/token.ts'
-import { OWN_SESSION, type ReadCall, type Reply, type WriteCall } from './calls.ts'
+import { OWN_SESSION, type PendingRead, type PendingWrite } from './pending.ts'
 import type { StateInForce } from './state/state-in-force.ts'
 import { isOfSource, readOnly } from '../kv/standby.ts'
 
@@ -56,7 +56,7 @@ export class LeaseKeeper {
   /** The leases whose expiry is in the log, and not applied yet. */
   readonly #ending = new Set<HeldLease>()
   /** Renewals of such leases. */
-  #undecided: [ReadCall, LeaseQuery][] = []
+  #undecided: [PendingRead, LeaseQuery][] = []
 
   /** @param notLeader the refusal of a request that only the leader can answer */
   constructor(parts: LeaseParts, status: () => RoleStatus, notLeader: () => ErrorDetail) {
@@ -66,7 +66,7 @@ export class LeaseKeeper {
   }
 
   /** The entries that end the leases whose time is over. Call it regularly: it throttles itself. */
-  due(): readonly WriteCall[] {
+  due(): readonly PendingWrite[] {
     const { clock, state } = this.#parts
     const now = clock.now()
     if (now - this.#checkedAt < CHECK_MS || !this.#leads()) return []
@@ -82,33 +82,32 @@ export class LeaseKeeper {
       if (lease.endsAt === 0 || isOfSource(state.machine.mirroring, lease)) lease.endsAt = now + lease.ttlMs
       else if (lease.endsAt <= now && !this.#ending.has(lease)) over.push(lease)
     }
-    const entries: WriteCall[] = []
+    const entries: PendingWrite[] = []
     for (let i = 0; i < over.length; i += MOST_IN_ENTRY)
       entries.push(this.#end(over.slice(i, i + MOST_IN_ENTRY)))
     return entries
   }
 
   /** Answers a question about leases, or a renewal. A majority must have confirmed that this node leads. */
-  answer(call: ReadCall, query: LeaseQuery): void {
+  answer(read: PendingRead, query: LeaseQuery): void {
     const { clock, state, maxAnswerBytes } = this.#parts
-    const { id, reply } = call
-    if (!this.#leads()) return reply.refused(id, this.#notLeader())
+    if (!this.#leads()) return read.fail(this.#notLeader())
     const { machine } = state
     const isList = query.leases.length === 0
     const found = isList
       ? [...machine.leases.all()].filter(({ id }) => !isOfToken(id))
       : query.leases.map((lease) => machine.leases.find(lease))
     if (query.renew && found.some((lease) => lease !== undefined && this.#ending.has(lease))) {
-      this.#undecided.push([call, query])
+      this.#undecided.push([read, query])
       return
     }
     // This is the limit for a single lease. But a request can name many leases, and each of them many times.
     const size = query.keys ? found.reduce((sum, lease) => sum + (lease?.size ?? 0), 0) : 0
-    if (size > KV_LIMITS.maxLeaseBytes) return reply.refused(id, invalid(TOO_MANY_KEYS))
-    const denied = this.#refusalOf(query, found, reply.user)
-    if (denied !== undefined) return reply.refused(id, denied)
+    if (size > KV_LIMITS.maxLeaseBytes) return read.fail(invalid(TOO_MANY_KEYS))
+    const denied = this.#refusalOf(query, found, read.user)
+    if (denied !== undefined) return read.fail(denied)
     if (query.renew && found.some((lease) => isOfSource(machine.mirroring, lease)))
-      return reply.refused(id, readOnly())
+      return read.fail(readOnly())
     const now = clock.now()
     const leases = found.map((lease): LeaseStatus => {
       if (lease === undefined) return { ttlMs: 0, leftMs: 0, keys: [] }
@@ -120,8 +119,8 @@ export class LeaseKeeper {
     })
     const rest = { more: false, count: 0, leases }
     if ((query.keys || isList) && readResultSize(machine.revision, [], rest) > maxAnswerBytes)
-      reply.refused(id, invalid(answerTooLarge(maxAnswerBytes)))
-    else reply.found(id, machine.revision, [], rest)
+      read.fail(invalid(answerTooLarge(maxAnswerBytes)))
+    else read.succeed({ revision: machine.revision, entries: [], rest })
   }
 
   /** The refusal of a question about these leases, or of their renewal; undefined if the user may ask it. */
@@ -160,27 +159,24 @@ export class LeaseKeeper {
     return true
   }
 
-  #end(leases: readonly HeldLease[]): WriteCall {
+  #end(leases: readonly HeldLease[]): PendingWrite {
     const { applied } = this.#parts.state.machine
     for (const lease of leases) this.#ending.add(lease)
-    const reply: Reply = {
-      user: undefined,
-      congested: false,
-      found() {},
-      written: () => {
+    const request = {
+      succeed: () => {
         for (const lease of leases) this.#ending.delete(lease)
-        for (const [call, query] of this.#takeUndecided()) this.answer(call, query)
+        for (const [read, query] of this.#takeUndecided()) this.answer(read, query)
       },
       // The next leader decides.
-      refused: () => {
-        for (const [{ id, reply }] of this.#takeUndecided()) reply.refused(id, this.#notLeader())
+      fail: () => {
+        for (const [read] of this.#takeUndecided()) read.fail(this.#notLeader())
       },
     }
     const data = encodeExpiry({ decidedAt: applied.index, leases: leases.map(({ id }) => id) })
-    return { id: 0, reply, kind: EntryKind.Expiry, data, session: OWN_SESSION }
+    return { request, kind: EntryKind.Expiry, data, session: OWN_SESSION }
   }
 
-  #takeUndecided(): readonly [ReadCall, LeaseQuery][] {
+  #takeUndecided(): readonly [PendingRead, LeaseQuery][] {
     const calls = this.#undecided
     this.#undecided = []
     return calls

@@ -3,8 +3,8 @@ import type { Clock } from '../clock.ts'
 import { needsOfRead } from '../kv/rights.ts'
 import { invalid, type ErrorDetail } from '../wire/error-detail.ts'
 import type { LogIndex } from '../raft/types.ts'
-import { answerTooLarge, AnswerSize } from '../wire/reads.ts'
-import type { ReadCall } from './calls.ts'
+import { answerTooLarge, AnswerSize, type ReadRequest } from '../wire/reads.ts'
+import type { PendingRead } from './pending.ts'
 import type { LeaseKeeper } from './lease-keeper.ts'
 import { stateReplaced, tooBusy } from './refusals.ts'
 import type { StateInForce } from './state/state-in-force.ts'
@@ -23,7 +23,7 @@ export interface ReadParts {
   /** The largest answer to a read of several keys, in bytes. */
   readonly maxAnswerBytes: number
   /** The last entry that must be applied before this read is served; 0 if it need not wait. */
-  entryBefore(call: ReadCall): LogIndex
+  entryBefore(body: ReadRequest): LogIndex
   /** A client reads page by page at this revision. */
   scanned(revision: number): void
   /** The refusal of a read while the state cannot be read. */
@@ -35,7 +35,7 @@ export interface ReadParts {
 /**
  * The reads that wait at a node.
  *
- * A linearizable read waits at the leader for a round to begin, and then for a majority to confirm that this node leads
+ * A linearizable read waits for a round to begin, and then for the core to confirm that this node's state is current
  * (§6.4). All reads that come in one turn of the event loop share a round. Reads for which the leader's lease is enough form
  * rounds of their own, which the core confirms at once while the lease holds. Confirmed reads are served in order, over
  * several turns if that takes long. Once confirmed, a read may be served from any later state, even if this node no
@@ -44,16 +44,16 @@ export interface ReadParts {
 export class WaitingReads {
   readonly #parts: ReadParts
   readonly #long: LongReads
-  #gathered: ReadCall[] = []
-  #gatheredUnderLease: ReadCall[] = []
+  #gathered: PendingRead[] = []
+  #gatheredUnderLease: PendingRead[] = []
   /** The reads of each round, by the id of its `readIndex` input. */
-  readonly #rounds = new ChurnMap<number, readonly ReadCall[]>()
+  readonly #rounds = new ChurnMap<number, readonly PendingRead[]>()
   #unconfirmed = 0
   /** Confirmed reads of keys with fast writes that are done, but not applied. */
-  #delayed: { readonly call: ReadCall; readonly upTo: LogIndex }[] = []
+  #delayed: { readonly request: PendingRead; readonly upTo: LogIndex }[] = []
   #lastId = 0
   /** The confirmed reads. Those from `#head` on are still to be served. */
-  #ready: ReadCall[] = []
+  #ready: PendingRead[] = []
   #head = 0
   #serving = false
   /** The time spent on reads since other work last had a turn, in milliseconds. */
@@ -71,12 +71,7 @@ export class WaitingReads {
 
   /** True if linearizable reads have come since the last round began. */
   get due(): boolean {
-    return this.#gathered.length > 0
-  }
-
-  /** True if there are such reads for which the leader's lease is enough. */
-  get dueUnderLease(): boolean {
-    return this.#gatheredUnderLease.length > 0
+    return this.#gathered.length + this.#gatheredUnderLease.length > 0
   }
 
   /** The number of reads that only wait to be served. */
@@ -85,38 +80,40 @@ export class WaitingReads {
   }
 
   /** Takes a read that has to be confirmed. */
-  add(call: ReadCall): void {
+  add(request: PendingRead): void {
     this.#unconfirmed++
-    if (call.underLease) this.#gatheredUnderLease.push(call)
-    else this.#gathered.push(call)
+    if (request.body.consistency === 'lease' && request.body.leases === undefined)
+      this.#gatheredUnderLease.push(request)
+    else this.#gathered.push(request)
   }
 
-  /** Begins a round for the reads that have come since the last one. Returns its id. */
-  begin(): number {
-    const calls = this.#gathered
-    this.#gathered = []
-    return this.#begin(calls)
+  /** Begins rounds for the reads that have come since the last call. Returns their ids; undefined for one without reads. */
+  begin(): [confirmed: number | undefined, underLease: number | undefined] {
+    const [requests, underLease] = [this.#gathered, this.#gatheredUnderLease]
+    if (requests.length > 0) this.#gathered = []
+    if (underLease.length > 0) this.#gatheredUnderLease = []
+    return [this.#begin(requests), this.#begin(underLease)]
   }
 
-  /** The same for the reads for which the leader's lease is enough. */
-  beginUnderLease(): number {
-    const calls = this.#gatheredUnderLease
-    this.#gatheredUnderLease = []
-    return this.#begin(calls)
+  refuseGathered(refusal: ErrorDetail): void {
+    for (const id of this.begin()) if (id !== undefined) this.refuse(id, refusal)
   }
 
-  #begin(calls: readonly ReadCall[]): number {
+  #begin(requests: readonly PendingRead[]): number | undefined {
+    if (requests.length === 0) return undefined
     const id = ++this.#lastId
-    this.#rounds.set(id, calls)
+    this.#rounds.set(id, requests)
     return id
   }
 
   /** A round is confirmed. Passes on errors of the state; then all reads not yet served are refused. */
   confirmed(id: number): void {
-    for (const call of this.#take(id)) {
-      const upTo = this.#parts.entryBefore(call)
-      if (upTo === 0) this.#ready.push(call)
-      else this.#delayed.push({ call, upTo })
+    const now = this.#parts.clock.now()
+    for (const request of this.#take(id)) {
+      request.confirmedAt = now
+      const upTo = this.#parts.entryBefore(request.body)
+      if (upTo === 0) this.#ready.push(request)
+      else this.#delayed.push({ request, upTo })
     }
     this.#serve()
   }
@@ -126,7 +123,7 @@ export class WaitingReads {
     if (this.#delayed.length > 0) {
       const delayed = this.#delayed
       this.#delayed = delayed.filter(({ upTo }) => upTo > index)
-      for (const { call, upTo } of delayed) if (upTo <= index) this.#ready.push(call)
+      for (const { request, upTo } of delayed) if (upTo <= index) this.#ready.push(request)
     }
     this.#long.resume()
     if (this.ready > 0) this.#serve()
@@ -136,24 +133,24 @@ export class WaitingReads {
   refuseDelayed(refusal: ErrorDetail): void {
     const delayed = this.#delayed
     this.#delayed = []
-    for (const { call } of delayed) refuse(call, refusal)
+    for (const { request } of delayed) request.fail(refusal)
   }
 
   /** Takes a read that needs no confirmation. Passes on errors of the state, like `confirmed`. */
-  serve(call: ReadCall): void {
-    this.#ready.push(call)
+  serve(request: PendingRead): void {
+    this.#ready.push(request)
     this.#serve()
   }
 
   /** A round has failed. Its reads wait for another one. */
   again(id: number): void {
-    const calls = this.#take(id)
-    this.#unconfirmed += calls.length
-    this.#gathered = [...calls, ...this.#gathered]
+    const requests = this.#take(id)
+    this.#unconfirmed += requests.length
+    this.#gathered = [...requests, ...this.#gathered]
   }
 
   refuse(id: number, refusal: ErrorDetail): void {
-    for (const call of this.#take(id)) refuse(call, refusal)
+    for (const request of this.#take(id)) request.fail(refusal)
   }
 
   /** Refuses all waiting reads, because this node is stopping. */
@@ -165,7 +162,7 @@ export class WaitingReads {
     this.#gatheredUnderLease = []
     this.#rounds.clear()
     this.#unconfirmed = 0
-    for (const calls of all) for (const call of calls) refuse(call, refusal)
+    for (const requests of all) for (const request of requests) request.fail(refusal)
   }
 
   /** A snapshot has replaced the state. Refuses reads of the past that have begun: clients must send them again. */
@@ -175,19 +172,19 @@ export class WaitingReads {
     if (this.ready > 0) this.#parts.clock.soon(this.#nextTurn)
   }
 
-  #take(id: number): readonly ReadCall[] {
-    const calls = this.#rounds.get(id)!
+  #take(id: number): readonly PendingRead[] {
+    const requests = this.#rounds.get(id)!
     this.#rounds.delete(id)
-    this.#unconfirmed -= calls.length
-    return calls
+    this.#unconfirmed -= requests.length
+    return requests
   }
 
   /** Removes and returns the confirmed reads that are not served yet. */
-  #takeReady(): ReadCall[] {
-    const calls = this.#ready.slice(this.#head)
+  #takeReady(): PendingRead[] {
+    const requests = this.#ready.slice(this.#head)
     this.#ready = []
     this.#head = 0
-    return calls
+    return requests
   }
 
   /**
@@ -198,20 +195,20 @@ export class WaitingReads {
     const { clock, state } = this.#parts
     if (this.#serving || this.#servedMs >= TURN_MS || state.machine.isBusy) return
     const began = clock.now() - this.#servedMs
-    let call: ReadCall | undefined
+    let request: PendingRead | undefined
     this.#serving = true
     try {
       while (this.ready > 0 && this.#servedMs < TURN_MS) {
-        call = this.#ready[this.#head++]!
-        this.#answer(call)
+        request = this.#ready[this.#head++]!
+        this.#answer(request)
         this.#servedMs = clock.now() - began
       }
       this.#ready = this.#takeReady()
       if (this.#servedMs >= TURN_MS) clock.soon(this.#nextTurn)
     } catch (error) {
       const refusal = this.#parts.unreadable()
-      refuse(call!, refusal)
-      for (const unserved of this.#takeReady()) refuse(unserved, refusal)
+      request!.fail(refusal)
+      for (const unserved of this.#takeReady()) unserved.fail(refusal)
       throw error
     } finally {
       this.#serving = false
@@ -219,32 +216,28 @@ export class WaitingReads {
   }
 
   /** Passes on errors of the state; then the read is not answered. */
-  #answer(call: ReadCall): void {
-    const { id, reply, keys, range, leases, revision } = call
+  #answer(request: PendingRead): void {
+    const { body, user } = request
+    const { keys, range, leases, revision } = body
     const { state, maxAnswerBytes } = this.#parts
     const { machine } = state
-    if (reply.congested) return refuse(call, tooBusy())
-    const denied = this.#denied(call)
-    if (denied !== undefined) return refuse(call, denied)
-    if (call.rights) {
-      const rights = call.own ? machine.rights.shownOf(reply.user) : machine.rights.shown
-      return reply.found(id, machine.revision, [], { ...NO_REST, rights })
+    const { rights } = machine
+    if (request.congested) return request.fail(tooBusy())
+    const denied = rights.enabled ? rights.refusalOf(user, needsOfRead(body)) : undefined
+    if (denied !== undefined) return request.fail(denied)
+    if (body.rights) {
+      const rest = { ...NO_REST, rights: body.own ? rights.shownOf(user) : rights.shown }
+      return request.succeed({ revision: machine.revision, entries: [], rest })
     }
-    if (leases !== undefined) return this.#parts.leases.answer(call, leases)
+    if (leases !== undefined) return this.#parts.leases.answer(request, leases)
     const incomplete = copyRefusal(machine.mirroring)
-    if (incomplete !== undefined) return refuse(call, incomplete)
-    if (range !== undefined) return this.#long.begin(machine.readRange(range, revision, maxAnswerBytes), call)
-    if (revision !== 0) return this.#long.begin(machine.readAt(keys, revision, maxAnswerBytes), call)
+    if (incomplete !== undefined) return request.fail(incomplete)
+    if (range !== undefined)
+      return this.#long.begin(machine.readRange(range, revision, maxAnswerBytes), request)
+    if (revision !== 0) return this.#long.begin(machine.readAt(keys, revision, maxAnswerBytes), request)
     const entries = presentOfAll(machine, keys, maxAnswerBytes)
-    if (entries === undefined) refuse(call, invalid(answerTooLarge(maxAnswerBytes)))
-    else reply.found(id, machine.revision, entries)
-  }
-
-  /** The refusal of a read whose user does not have the rights for it, as they are now. */
-  #denied(call: ReadCall): ErrorDetail | undefined {
-    const { machine } = this.#parts.state
-    if (!machine.rights.enabled) return undefined
-    return machine.rights.refusalOf(call.reply.user, needsOfRead(call))
+    if (entries === undefined) request.fail(invalid(answerTooLarge(maxAnswerBytes)))
+    else request.succeed({ revision: machine.revision, entries })
   }
 
   readonly #nextTurn = (): void => {
@@ -255,10 +248,6 @@ export class WaitingReads {
       this.#parts.failed(error)
     }
   }
-}
-
-function refuse({ id, reply }: ReadCall, refusal: ErrorDetail): void {
-  reply.refused(id, refusal)
 }
 
 /** A read searches this many bytes of history before the next read has its turn. */
@@ -277,7 +266,7 @@ const AT_A_TIME = 16
 
 interface Waiting {
   readonly read: PastRead | RangeRead
-  readonly call: ReadCall
+  readonly request: PendingRead
 }
 
 export interface LongReadParts {
@@ -306,11 +295,11 @@ export class LongReads {
   }
 
   /** Serves the read, at once if that is cheap. Passes on errors of the state; then the read was not answered. */
-  begin(read: PastRead | RangeRead, call: ReadCall): void {
-    const waiting = { read, call }
-    if (this.#stopped !== undefined) refuseWaiting(waiting, this.#stopped)
-    else if (this.#answer(waiting, read.advance(call.range === undefined ? 0 : FIRST_BYTES))) return
-    else if (this.#waiting.length >= MAX_WAITING) refuseWaiting(waiting, tooBusy())
+  begin(read: PastRead | RangeRead, request: PendingRead): void {
+    const waiting = { read, request }
+    if (this.#stopped !== undefined) request.fail(this.#stopped)
+    else if (this.#answer(waiting, read.advance(request.body.range === undefined ? 0 : FIRST_BYTES))) return
+    else if (this.#waiting.length >= MAX_WAITING) request.fail(tooBusy())
     else {
       this.#waiting.push(waiting)
       this.#schedule()
@@ -327,12 +316,12 @@ export class LongReads {
     this.#stopped ??= refusal
     const waiting = this.#waiting
     this.#waiting = []
-    for (const each of waiting) refuseWaiting(each, this.#stopped)
+    for (const each of waiting) each.request.fail(this.#stopped)
   }
 
   /** Refuses all waiting reads, because the state that they were reading was replaced. */
   interrupt(refusal: ErrorDetail): void {
-    for (const each of this.#waiting.splice(0)) refuseWaiting(each, refusal)
+    for (const each of this.#waiting.splice(0)) each.request.fail(refusal)
   }
 
   #schedule(): void {
@@ -359,22 +348,17 @@ export class LongReads {
     this.#schedule()
   }
 
-  /** Answers the call if the read has finished. Returns whether it has. */
-  #answer(waiting: Waiting, found: ReturnType<(PastRead | RangeRead)['advance']>): boolean {
+  /** Answers the request if the read has finished. Returns whether it has. */
+  #answer({ request }: Waiting, found: ReturnType<(PastRead | RangeRead)['advance']>): boolean {
     if (found === undefined) return false
-    const { id, reply, revision } = waiting.call
-    if ('code' in found) refuseWaiting(waiting, found)
-    else if (reply.congested) refuseWaiting(waiting, tooBusy())
+    if ('code' in found) request.fail(found)
+    else if (request.congested) request.fail(tooBusy())
     else if ('rest' in found) {
       if (found.rest.more) this.#parts.scanned(found.revision)
-      reply.found(id, found.revision, found.entries, found.rest)
-    } else reply.found(id, revision, found)
+      request.succeed(found)
+    } else request.succeed({ revision: request.body.revision, entries: found })
     return true
   }
-}
-
-function refuseWaiting({ call: { id, reply } }: Waiting, refusal: ErrorDetail): void {
-  reply.refused(id, refusal)
 }
 
 /**

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net'
 import type { Headers } from './http2/headers.ts'
 import type { Field } from './http2/hpack.ts'
-import type { Asking } from './message-stream.ts'
+import type { Caller } from './message-stream.ts'
 import { type TraceContext, validTrace } from '../wire/trace-context.ts'
 
 /** The header with the name of the client for whom a node forwards a call. */
@@ -30,7 +30,10 @@ export function traceIn(headers: Pick<Headers, 'get'>): TraceContext | undefined
 }
 
 /** The headers that tell another node who has made a call. Without them, the node would seem to ask for itself. */
-export function callerHeaders({ peerName = '', authorization, trace }: Asking): readonly Field[] {
+export function callerHeaders(
+  { peerName = '', authorization }: Caller,
+  trace?: TraceContext,
+): readonly Field[] {
   const headers: Field[] = [[CALLER_HEADER, encodeURIComponent(peerName)]]
   if (authorization !== undefined) headers.push(['authorization', authorization])
   if (trace !== undefined) headers.push(['traceparent', trace.traceparent])

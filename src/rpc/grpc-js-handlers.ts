@@ -96,7 +96,7 @@ class ServiceCall extends Duplex {
     return this.#stream.context.peerName
   }
 
-  /** See `Asking`. */
+  /** See `Caller`. */
   get authorization(): string | undefined {
     return this.#stream.authorization
   }

@@ -63,8 +63,8 @@ export const BROKEN_OFF: StreamStatus = Object.freeze({
   details: 'the connection was lost',
 })
 
-/** The signs in a request of who asks. */
-export interface Asking {
+/** The sender of a request: its unverified credentials, and what else it has said about the call. */
+export interface Caller {
   /** The common name of the client's certificate, also if another node forwards the request. Undefined if it has shown none. */
   readonly peerName?: string | undefined
   /** True if a node asks for itself, and not for a client. */
@@ -75,10 +75,18 @@ export interface Asking {
   readonly authorization?: string | undefined
   /** The caller's span, from the headers of a unary call. */
   readonly trace?: TraceContext | undefined
+  /** True if another node has forwarded the request. It must not be forwarded again. */
+  readonly forwarded?: boolean
+  /** In milliseconds since 1970. Default: none. */
+  readonly deadline?: number
+  /** True if the client wants to hear soon if there is no leader, as clients of etcd do. */
+  readonly needsLeader?: boolean
+  /** Calls `run` if the client cancels the call, disconnects, or reaches its deadline. */
+  whenCancelled?(run: () => void): void
 }
 
 /** The server's end of a stream. */
-export interface IncomingStream extends MessageStream, Asking {
+export interface IncomingStream extends MessageStream, Caller {
   /** True if reads should be refused, because the client has many unread answers. */
   readonly congested: boolean
   /** True if nothing more may be sent, because the client does not read its answers. */

@@ -3,7 +3,7 @@ import { decompress } from './decompression.ts'
 import { grpcError } from './grpc-errors.ts'
 import { ErrorCode } from './http2/frames.ts'
 import type { Http2Stream, StreamListener } from './http2/stream.ts'
-import type { Asking } from './message-stream.ts'
+import type { Caller } from './message-stream.ts'
 import { MessageReader, type MessageTaker, type MessageWriter, type Outgoing } from './message-framing.ts'
 import { status } from './status.ts'
 import { startTimer } from './timeouts.ts'
@@ -14,22 +14,18 @@ import type { TraceContext } from '../wire/trace-context.ts'
 type Bytes = Uint8Array
 
 /** A unary call of a client. Only the first answer or failure counts. */
-export interface UnaryCall extends Asking {
+export interface UnaryCall extends Caller {
   /** `/service/method`. */
   readonly path: string
   readonly request: Bytes
-  /** True if another node has forwarded the call. It must not be forwarded again. */
   readonly forwarded: boolean
-  /** The client's deadline, in milliseconds since 1970; Infinity if it has none. */
+  /** Infinity if it has none. */
   readonly deadline: number
   /** True if a read should be refused: the client has gone, or has many unread answers. */
   readonly congested: boolean
-  /** True if the client wants to hear soon if there is no leader, as clients of etcd do. Default: no. */
-  readonly needsLeader?: boolean
   /** @param trailers additional trailers, encoded with the status; default: none */
   answer(response: Outgoing, trailers?: Buffer): void
   fail(why: CallStatus): void
-  /** Calls `run` if the client cancels the call, disconnects, or reaches its deadline. */
   whenCancelled(run: () => void): void
 }
 

@@ -4,7 +4,7 @@ import { DURATION_BOUNDS_MS, type Durations } from '../clock.ts'
 import { isArchiveFailing, isStandbyFailing, isStandbyLate, lagBehind } from '../overview.ts'
 import type { DiskStatus } from '../replica/health/disk-space.ts'
 import type { Replica, ReplicaView } from '../replica/replica.ts'
-import { METHODS, TIMED_EVERY } from '../replica/request-meter.ts'
+import { METHODS, type RequestMeter, TIMED_EVERY } from '../services/request-meter.ts'
 import type { OpenConnections } from '../rpc/open-connections.ts'
 import type { ArchiveStatus } from '../wire/archive.ts'
 import type { CertificateStatus } from '../wire/cluster.ts'
@@ -114,6 +114,7 @@ export interface Reading {
   readonly archive: ArchiveStatus | null
   readonly follow: FollowStatus | null
   readonly replica: Replica
+  readonly meter: RequestMeter
   /** Made once for all metrics, because it takes a while. */
   readonly view: ReplicaView
   /** Undefined if the disk does not answer in time. */
@@ -244,22 +245,22 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     type: 'counter',
     labels: ['method'],
     help: 'Valid requests received',
-    read: ({ replica: { store } }) => METHODS.map((method) => [store.meter.countOf(method), method]),
+    read: ({ meter }) => METHODS.map((method) => [meter.countOf(method), method]),
   },
   {
     name: 'balsa_request_duration_seconds',
     type: 'histogram',
     labels: ['method'],
     help: `Server-side time of successful requests, sampled 1 in ${TIMED_EVERY}`,
-    read: ({ replica: { store } }) => METHODS.map((method) => [store.meter.durationsOf(method), method]),
+    read: ({ meter }) => METHODS.map((method) => [meter.durationsOf(method), method]),
   },
   {
     name: 'balsa_requests_failed_total',
     type: 'counter',
     labels: ['code', 'outcome'],
     help: 'Failed requests; the outcome is `not_executed` or `unknown`',
-    read: ({ replica: { store } }) =>
-      [...store.meter.failures].flatMap(([code, { notExecuted, unknown }]) => [
+    read: ({ meter }) =>
+      [...meter.failures].flatMap(([code, { notExecuted, unknown }]) => [
         [notExecuted, code, 'not_executed'],
         [unknown, code, 'unknown'],
       ]),

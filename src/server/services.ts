@@ -11,20 +11,21 @@ import type { Replica } from '../replica/replica.ts'
 import type { Server } from '../rpc/server.ts'
 import { backupHandler } from '../services/backup-service.ts'
 import { Callers } from '../services/callers.ts'
-import { type ClientHost, ExchangeService } from '../services/exchange-service.ts'
+import { ExchangeService } from '../services/exchange-service.ts'
 import { statusHandler, statusReaders, transferAtLeader } from '../services/cluster-service.ts'
-import type { Forwarder } from '../services/forwarder.ts'
 import { KV_METHODS } from '../services/kv-methods.ts'
 import { membersAtLeader } from '../services/members-service.ts'
 import { operatorMethod } from '../services/operator-method.ts'
-import type { Ways } from '../services/routed-request.ts'
+import type { RequestObserver } from '../services/observer.ts'
+import type { PeerChannels } from '../services/peer-channels.ts'
+import { Router } from '../services/router.ts'
 import { tokenHandler } from '../services/token-service.ts'
 import { unaryHandlers } from '../services/unary-service.ts'
 import { watchHandler } from '../services/watch-service.ts'
 import { archiveStatus, setArchiveRequest } from '../wire/archive.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import { clusterMethods } from '../wire/proto.ts'
-import { followMethod, kvMethods, setArchiveMethod } from '../wire/services.ts'
+import { followMethod, forwardMethod, kvMethods, setArchiveMethod } from '../wire/services.ts'
 import type { NodeCertificates } from './certificates.ts'
 import { lazyConsole } from './console.ts'
 import type { NodeHealth } from './health.ts'
@@ -35,11 +36,12 @@ import { logLevelHere } from '../services/log-level-service.ts'
 import type { Standby } from '../follow/standby.ts'
 import { followRequest, followResponse } from '../wire/follow.ts'
 
-export interface ServicesParts extends Pick<ConsoleParts, 'core' | 'controlNode'> {
+export interface ServicesParts extends Pick<ConsoleParts, 'recorder' | 'controlNode'> {
   readonly config: NodeConfig
   readonly loaded: LoadedReplica
   readonly replica: Replica
-  readonly forwarder: Forwarder
+  readonly channels: PeerChannels
+  readonly observer: RequestObserver
   readonly health: NodeHealth
   readonly archiving: Archiving
   readonly standby: Standby
@@ -64,28 +66,18 @@ export function addServices(parts: ServicesParts): {
   /** Answers etcd's JSON API and the console. */
   readonly http: PageSources['others']
 } {
-  const { config, loaded, replica, forwarder, upkeep, certificates, clients, peers, version } = parts
+  const { config, loaded, replica, channels, upkeep, certificates, clients, peers, version } = parts
   const { id } = config
   const { members } = loaded
   const { identity } = loaded.directory
   const { clusterId, clusterName } = identity
-  const failed = (why: ErrorDetail): void => replica.store.meter.failed(why)
+  const { meter } = parts.observer
+  const failed = (why: ErrorDetail): void => meter.failed(why)
   const callers = new Callers(replica)
-  const host: ClientHost = {
-    id,
-    store: replica.store,
-    applied: replica.applied,
-    clock: systemClock(),
-    leader: () => replica.leaderHint(),
-    members: () => replica.memberChanges.clientAddresses(),
-    cluster: () => replica.cluster,
-    callers,
-    dialLeader: forwarder.exchange.bind(forwarder),
-  }
-  const exchanges = new ExchangeService(host)
+  const clock = systemClock()
+  const router = new Router({ replica, callers, channels, observer: parts.observer, clock })
+  const exchanges = new ExchangeService({ id, replica, router, callers, channels, clock })
   members.onChange(() => exchanges.clusterChanged())
-  const { applied, store } = replica
-  const ways: Ways = { store, applied, callers, forwarder, clock: systemClock() }
   const atLeader = {
     archive: operatorMethod(
       replica,
@@ -103,11 +95,11 @@ export function addServices(parts: ServicesParts): {
     transfer: transferAtLeader(replica, callers),
   }
   const calls = new Map([
-    ...unaryHandlers(ways, [...Object.values(KV_METHODS), ...Object.values(atLeader)]),
+    ...unaryHandlers(router, replica.applied, [...Object.values(KV_METHODS), ...Object.values(atLeader)]),
     [kvMethods.IssueToken.path, tokenHandler(replica, callers, failed)],
   ])
   clients.answerCalls(calls)
-  clients.answerCalls(unaryHandlers(ways, [logLevelHere(id, parts.logger, callers)]))
+  clients.answerCalls(unaryHandlers(router, replica.applied, [logLevelHere(id, parts.logger, callers)]))
   const watch = watchHandler({
     watches: replica.watches,
     callers,
@@ -121,16 +113,21 @@ export function addServices(parts: ServicesParts): {
     ]),
   )
   peers.answerCalls(calls)
-  peers.answerCalls(new Map([[REPORT.path, reportHandler(() => parts.core.report())]]))
-  peers.answerStreams(new Map([[kvMethods.Exchange.path, exchanges.handleForwarded]]))
+  peers.answerCalls(new Map([[REPORT.path, reportHandler(() => parts.recorder.report())]]))
+  peers.answerStreams(
+    new Map([
+      [kvMethods.Exchange.path, exchanges.handleRelayed],
+      [forwardMethod.path, exchanges.handleForwarded],
+    ]),
+  )
   const etcd = etcdServices({
     id,
     clusterId,
-    ways,
+    router,
     atLeader,
     callers,
     replica,
-    clock: systemClock(),
+    clock,
     maxRequestBytes: config.maxEtcdRequestBytes ?? config.maxValueBytes,
     maxTxnOps: config.maxTxnOps,
     async writeSnapshot(leastRevision, signal) {
@@ -160,9 +157,9 @@ export function addServices(parts: ServicesParts): {
     alarm: () => upkeep.alarm,
     certificates: () => certificates.status,
   }
-  const status = statusReaders(replica, description, systemClock())
+  const status = statusReaders(replica, description, meter, clock)
   const author = { clusterId, clusterName, nodeId: id, version }
-  const backup = backupHandler({ replica, callers, forwarder, author, clock: systemClock() })
+  const backup = backupHandler({ replica, callers, channels, author, clock })
   clients.addService(
     { Status, Backup, StateDigests },
     { Status: statusHandler(status.exact), Backup: backup, StateDigests: digests },
@@ -172,16 +169,16 @@ export function addServices(parts: ServicesParts): {
   peers.addService({ Status, StateDigests }, { Status: statusHandler(status.quick), StateDigests: digests })
   const gateway = jsonGateway(etcd)
   const webConsole = lazyConsole({
-    core: parts.core,
+    recorder: parts.recorder,
     controlNode: parts.controlNode,
     config,
     description,
     readStatus: status.quick,
     replica,
-    ways,
+    router,
     callers,
-    forwarder,
-    clock: systemClock(),
+    channels,
+    clock,
   })
   return { exchanges, http: (...request) => gateway(...request) || webConsole(...request) }
 }

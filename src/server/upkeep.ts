@@ -6,7 +6,7 @@ import { Scrubber } from '../replica/health/scrubber.ts'
 import { type StateDigests, StateWatch } from '../replica/health/state-watch.ts'
 import type { Members } from '../replica/members.ts'
 import type { Replica } from '../replica/replica.ts'
-import type { Forwarder } from '../services/forwarder.ts'
+import type { PeerChannels } from '../services/peer-channels.ts'
 import type { DataDirectory } from '../storage/data-directory.ts'
 import type { StateDigestsResponse } from '../wire/cluster.ts'
 import { clusterMethods } from '../wire/proto.ts'
@@ -19,7 +19,7 @@ export interface UpkeepParts {
   readonly replica: Replica
   readonly directory: DataDirectory
   readonly members: Members
-  readonly forwarder: Forwarder
+  readonly channels: PeerChannels
   readonly clock: Clock
   readonly logger: Logger
 }
@@ -34,7 +34,7 @@ export class Upkeep {
   readonly #addressReports: AddressReports
 
   constructor(config: NodeConfig, parts: UpkeepParts) {
-    const { clock, directory, forwarder, logger, members, replica } = parts
+    const { clock, directory, channels, logger, members, replica } = parts
     const { clusterId } = directory.identity
     const scrubber = new Scrubber(
       {
@@ -54,7 +54,7 @@ export class Upkeep {
         clock,
         logger,
         async ask(id) {
-          const answer = await forwarder.ask(clusterMethods().StateDigests, {}, id, ASK_MS)
+          const answer = await channels.ask(clusterMethods().StateDigests, {}, id, ASK_MS)
           const ours = Buffer.from(answer.clusterId).equals(clusterId) && answer.id === id
           return ours ? answer.digests : []
         },
@@ -117,13 +117,13 @@ class AddressReports {
   }
 
   async #report(): Promise<void> {
-    const { forwarder, logger, replica } = this.#parts
+    const { channels, logger, replica } = this.#parts
     const changes = replica.addresses.updates()
     const leader = replica.leaderHint()
     if (changes.length === 0 || leader === undefined) return
     const request = { changes, force: false }
     if (leader.id !== this.#config.id) {
-      await forwarder.ask(membersMethod, request, leader.id, ASK_MS)
+      await channels.ask(membersMethod, request, leader.id, ASK_MS)
     } else if ((await replica.memberChanges.change(request)) === undefined) {
       const moved = Object.fromEntries(changes.map((change) => [change.id, change.peerAddress]))
       logger.info({ moved }, 'members have moved: their new addresses are recorded')

@@ -1,13 +1,13 @@
 import { type Clock, DURATION_BOUNDS_MS, type Durations, type Timer } from '../clock.ts'
 import { ACTIVITY_KEPT_MS, type NodeActivity } from '../overview.ts'
-import { type Method, METHODS, type RequestMeter } from '../replica/request-meter.ts'
+import { type MethodName, METHODS, type RequestMeter } from './request-meter.ts'
 
 const SAMPLE_MS = 1000
 
 /** Latencies are taken over this many samples, because only some requests are timed. */
 const LATENCY_SAMPLES = 10
 
-const READS: ReadonlySet<Method> = new Set(['Get', 'GetMany', 'Range', 'LeaseTimeToLive', 'Rights'])
+const READS: ReadonlySet<MethodName> = new Set(['Get', 'GetMany', 'Range', 'LeaseTimeToLive', 'Rights'])
 
 /** The counters of a node at one moment. */
 interface Totals {

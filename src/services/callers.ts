@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { ADMINISTRATION, EXPIRED, type Rights, ROOT, TOO_MANY, WRONG, WRONG_TOKEN } from '../kv/rights.ts'
 import type { HeldLeases } from '../kv/types.ts'
-import type { Asking } from '../rpc/message-stream.ts'
+import type { Caller } from '../rpc/message-stream.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import { isPassword } from '../wire/rights.ts'
 import { RENEWED_MS, type TokenUser, userOfToken } from '../wire/token.ts'
@@ -47,6 +47,8 @@ export class Callers {
   readonly #known = new Map<string, Known>()
   /** The checks that are going on, by the same hash. Many clients may come back at once with the same password. */
   readonly #checks = new Map<string, Promise<string>>()
+  /** The requests of a stream come with the same header, many at a time. */
+  #last = { header: '', hash: hashOf('') }
   #running = 0
   /** Resume the checks that wait for their turn. */
   readonly #waiting: (() => void)[] = []
@@ -64,12 +66,14 @@ export class Callers {
    * Returns the name of the user, or a promise of it while the password is checked. Undefined if the request does not say who
    * asks, or if there are no users.
    */
-  userOf({ authorization, peerName, isNode }: Asking): string | undefined | Promise<string | undefined> {
+  userOf({ authorization, peerName, isNode }: Caller): string | undefined | Promise<string | undefined> {
     const { rights } = this.#source
     if (rights.table.users.length === 0) return undefined
     if (isNode) return ROOT
     if (authorization === undefined) return peerName
-    const hash = hashOf(authorization)
+    if (authorization !== this.#last.header)
+      this.#last = { header: authorization, hash: hashOf(authorization) }
+    const { hash } = this.#last
     const known = this.#knownBy(hash)
     if (known !== undefined) return known
     const holder = this.#holderOf(authorization)
@@ -108,24 +112,24 @@ export class Callers {
    *
    * @param ifRenewed the answer for a token that lives on while it is used. Default: its end if it is not used any more
    */
-  expiryOf(asking: Asking, ifRenewed = Date.now() + RENEWED_MS): number {
+  expiryOf(asking: Caller, ifRenewed = Date.now() + RENEWED_MS): number {
     const token = this.tokenOf(asking)
     if (token === undefined) return Infinity
     return token.lease === undefined ? token.expiresAtMs : ifRenewed
   }
 
-  hasToken(asking: Asking): boolean {
+  hasToken(asking: Caller): boolean {
     return this.tokenOf(asking) !== undefined
   }
 
   /** The valid token of a request. */
-  tokenOf({ authorization = '' }: Asking): TokenUser | undefined {
+  tokenOf({ authorization = '' }: Caller): TokenUser | undefined {
     const holder = this.#holderOf(authorization)
     return typeof holder === 'object' ? holder : undefined
   }
 
   /** Resolves to the refusal of a change of the cluster itself; to undefined if the caller may do it. */
-  async refusalOf(asking: Asking): Promise<ErrorDetail | undefined> {
+  async refusalOf(asking: Caller): Promise<ErrorDetail | undefined> {
     const user = await this.userOf(asking)
     return this.#source.rights.refusalOf(user, ADMINISTRATION)
   }

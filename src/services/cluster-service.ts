@@ -16,7 +16,8 @@ import { detailFrom, type ErrorDetail } from '../wire/error-detail.ts'
 import { transferMethod } from '../wire/services.ts'
 import { ActivityRecorder } from './activity.ts'
 import type { Callers } from './callers.ts'
-import { ID, type LeaderMethod } from './routed-request.ts'
+import type { RequestMeter } from './request-meter.ts'
+import type { Method } from './request.ts'
 import type { NodeConfig } from '../config/config.ts'
 import type { DiskStatus } from '../replica/health/disk-space.ts'
 import type { Members } from '../replica/members.ts'
@@ -54,9 +55,10 @@ const DISK_WAIT_MS = 100
 export function statusReaders(
   replica: Replica,
   description: NodeDescription,
+  meter: RequestMeter,
   clock: Clock,
 ): Readonly<Record<'exact' | 'quick', ReadStatus>> {
-  const activity = new ActivityRecorder(replica.store.meter, replica.logWrites.durations, clock)
+  const activity = new ActivityRecorder(meter, replica.logWrites.durations, clock)
   void replica.stopped.then(() => activity.stop())
   let disk: DiskStatus | undefined
   let staleAt = -Infinity
@@ -87,26 +89,24 @@ export function statusHandler(read: ReadStatus): handleUnaryCall<StatusRequest, 
 export function transferAtLeader(
   replica: Pick<Replica, 'leaderHint' | 'leadership' | 'status'>,
   callers: Pick<Callers, 'refusalOf'>,
-): LeaderMethod<TransferLeadershipRequest, TransferLeadershipResponse> {
+): Method<TransferLeadershipRequest, TransferLeadershipResponse> {
   return {
     path: transferMethod.path,
     request: transferRequest,
     response: transferResponse,
-    isRead: false,
-    ask({ to }, reply) {
+    kind: 'other',
+    execute(request) {
+      const { to } = request.body
       const leader = replica.leaderHint()
-      if (replica.status.role !== 'leader' && leader !== undefined && !reply.caller.forwarded) {
-        reply.refused(
-          ID,
-          notLeader(replica.status, () => leader.clientAddress),
-        )
+      if (replica.status.role !== 'leader' && leader !== undefined && !request.caller.forwarded) {
+        request.fail(notLeader(replica.status, () => leader.clientAddress))
         return
       }
-      void callers.refusalOf(reply.caller).then((refusal) => {
-        if (refusal !== undefined) return reply.refused(ID, refusal)
+      void callers.refusalOf(request.caller).then((refusal) => {
+        if (refusal !== undefined) return request.fail(refusal)
         return replica.leadership.begin(to === '' ? undefined : to).then(
-          (answer) => reply.answered(answer),
-          (error: unknown) => reply.refused(ID, detailOf(error)),
+          (answer) => request.succeed(answer),
+          (error: unknown) => request.fail(detailOf(error)),
         )
       })
     },

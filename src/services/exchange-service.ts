@@ -1,23 +1,20 @@
+import type { Clock, Timer } from '../clock.ts'
+import type { NodeId } from '../raft/types.ts'
+import type { Replica } from '../replica/replica.ts'
+import { callerHeaders } from '../rpc/caller-headers.ts'
 import type {
-  IncomingStream,
-  Asking,
+  Caller,
   IncomingListener,
+  IncomingStream,
   MessageListener,
   MessageStream,
-  StreamStatus,
 } from '../rpc/message-stream.ts'
-import type { Clock, Timer } from '../clock.ts'
-import type { LeaderHint } from '../errors.ts'
-import type { LogIndex, NodeId } from '../raft/types.ts'
-import type { Reply } from '../replica/calls.ts'
-import type { AppliedLog } from '../replica/applied-log.ts'
-import type { Store } from '../replica/store.ts'
 import { status } from '../rpc/status.ts'
 import { decodeCommand } from '../wire/command.ts'
 import { invalid, type ErrorDetail } from '../wire/error-detail.ts'
+import type { Holding } from '../wire/fast-writes.ts'
 import {
   decodeClientFrame,
-  decodeApplied,
   encodeApplied,
   encodeClientHello,
   encodeServerHello,
@@ -25,17 +22,19 @@ import {
   type ClientFrame,
   type ClientHello,
   type ClientRequest,
-  type ClientRequestBody,
 } from '../wire/frames.ts'
-import type { Holding } from '../wire/fast-writes.ts'
 import { WireError } from '../wire/protobuf.ts'
-import { type FoundEntries, ANSWER_OVERHEAD_BYTES, readResultSize } from '../wire/reads.ts'
-import type { RangeRest } from '../wire/range.ts'
-import type { ClusterIds, Command, CommandResult } from '../wire/types.ts'
+import { ANSWER_OVERHEAD_BYTES, type ReadAnswer, readResultSize } from '../wire/reads.ts'
+import { exchangeMethod } from '../wire/services.ts'
+import type { Command, CommandResult } from '../wire/types.ts'
 import type { Callers } from './callers.ts'
-import type { TraceContext } from '../wire/trace-context.ts'
+import { KV_METHODS, methodOfRead, methodOfWrite } from './kv-methods.ts'
+import type { PeerChannels } from './peer-channels.ts'
+import { Relay } from './relay.ts'
+import type { Request, Responder } from './request.ts'
+import type { Router } from './router.ts'
 
-/** `Kv.Exchange`: the streams of all clients. */
+/** `Kv.Exchange` and `Raft.Forward`: the streams on which requests come in batches. */
 export class ExchangeService {
   readonly #host: ClientHost
   readonly #open = new Set<ClientStream>()
@@ -44,11 +43,14 @@ export class ExchangeService {
     this.#host = host
   }
 
-  /** Answers the stream of a client. */
-  readonly handle = (client: IncomingStream): void => this.#answer(client, false)
+  /** Serves the stream of a client. */
+  readonly handle = (client: IncomingStream): void => this.#serve(client, 'client')
 
-  /** Answers a client's stream that another node has forwarded. */
-  readonly handleForwarded = (client: IncomingStream): void => this.#answer(client, true)
+  /** Serves a client's stream that another node passes on. */
+  readonly handleRelayed = (client: IncomingStream): void => this.#serve(client, 'relayed')
+
+  /** Serves the stream on which another node forwards the writes of all its clients. */
+  readonly handleForwarded = (node: IncomingStream): void => this.#serve(node, 'node')
 
   /** There is another leader, or none any more, or the members have changed. */
   clusterChanged(): void {
@@ -60,8 +62,8 @@ export class ExchangeService {
     for (const stream of this.#open) stream.end()
   }
 
-  #answer(client: IncomingStream, forwarded: boolean): void {
-    const stream = new ClientStream(this.#host, client, forwarded, () => this.#open.delete(stream))
+  #serve(client: IncomingStream, origin: Origin): void {
+    const stream = new ClientStream(this.#host, client, origin, () => this.#open.delete(stream))
     this.#open.add(stream)
   }
 }
@@ -78,21 +80,14 @@ const KEEPALIVE = new Uint8Array(0)
 /** The node, as the streams of its clients see it. */
 export interface ClientHost {
   readonly id: NodeId
-  readonly store: Store
-  readonly applied: Pick<AppliedLog, 'index' | 'whenReached'>
+  readonly replica: Pick<Replica, 'applied' | 'cluster' | 'leaderHint' | 'memberChanges' | 'status' | 'store'>
+  readonly router: Pick<Router, 'observer' | 'submit'>
+  readonly callers: Pick<Callers, 'userOf'>
+  readonly channels: Pick<PeerChannels, 'to'>
   readonly clock: Clock
-  /** The current leader; undefined if none is known. */
-  leader(): LeaderHint | undefined
-  /** The addresses at which clients reach the members. */
-  members(): readonly string[]
-  cluster(): ClusterIds
-  /** Finds out who the client is. */
-  readonly callers: Pick<Callers, 'userOf' | 'hasToken'>
-  /** Opens a stream to the leader, to pass a client's stream on. */
-  dialLeader(leader: NodeId, client: Asking, listener: MessageListener): MessageStream
 }
 
-type BodyOf<Type extends ClientRequestBody['type']> = Extract<ClientRequestBody, { readonly type: Type }>
+type Origin = 'client' | 'relayed' | 'node'
 
 /** `relaying`: the leader answers. */
 type Stage = 'greeting' | 'serving' | 'relaying' | 'closed'
@@ -103,14 +98,15 @@ type Stage = 'greeting' | 'serving' | 'relaying' | 'closed'
  *
  * All answers of one turn of the event loop (of one commit, of one round of reads) go back in one frame.
  */
-class ClientStream implements IncomingListener, Reply {
+class ClientStream implements IncomingListener, Responder<CommandResult | ReadAnswer> {
+  readonly stream: 'client' | 'node'
   readonly #host: ClientHost
   readonly #client: IncomingStream
-  readonly forwarded: boolean
+  readonly #caller: Caller
   readonly #over: () => void
   readonly #keepalive: StreamKeepalive
   readonly #answers = new ServerFrameWriter()
-  #stage: Stage = 'greeting'
+  #stage: Stage
   /** The newest protocol version that both sides speak. */
   #protocol = 0
   #relay: Relay | undefined
@@ -125,17 +121,15 @@ class ClientStream implements IncomingListener, Reply {
   #asksNoMore = false
   /** The frames that came while the password of the client was being checked; undefined if it is not. */
   #early: Uint8Array[] | undefined
-  user: string | undefined
-  trace: TraceContext | undefined
 
-  /**
-   * @param forwarded whether another node forwards the stream. If so, this node answers it even if it does not lead.
-   * @param over is called once, when the stream has ended
-   */
-  constructor(host: ClientHost, client: IncomingStream, forwarded: boolean, over: () => void) {
+  /** @param over is called once, when the stream has ended */
+  constructor(host: ClientHost, client: IncomingStream, origin: Origin, over: () => void) {
+    this.stream = origin === 'node' ? 'node' : 'client'
+    this.#stage = origin === 'node' ? 'serving' : 'greeting'
     this.#host = host
     this.#client = client
-    this.forwarded = forwarded
+    const { peerName, authorization } = client
+    this.#caller = { peerName, authorization, forwarded: origin !== 'client', trace: undefined }
     this.#over = over
     this.#keepalive = new StreamKeepalive(
       host.clock,
@@ -147,7 +141,7 @@ class ClientStream implements IncomingListener, Reply {
 
   /** Tells the client who leads now, and where the members are, also if it has asked nothing. */
   clusterChanged(): void {
-    if (this.#stage === 'serving') this.#greet()
+    if (this.#stage === 'serving' && this.stream === 'client') this.#greet()
   }
 
   /** Ends the stream. The client goes elsewhere. */
@@ -158,10 +152,11 @@ class ClientStream implements IncomingListener, Reply {
   // ---- what the client does ----
 
   arriving(): void {
-    this.#keepalive.arriving()
+    if (this.stream === 'client') this.#keepalive.arriving()
   }
 
   message(bytes: Uint8Array): void {
+    if (this.stream === 'node') return this.#read(bytes)
     this.#keepalive.watch()
     if (this.#relay !== undefined) {
       this.#relay.toLeader(bytes)
@@ -171,25 +166,21 @@ class ClientStream implements IncomingListener, Reply {
       this.#early.push(bytes)
       return
     }
-    const user = this.#host.callers.userOf(this.#client)
+    // The whole stream waits while its password is checked, so that its requests keep their order.
+    const user = this.#host.callers.userOf(this.#caller)
     if (user instanceof Promise) this.#wait(user, bytes)
-    else {
-      this.user = user
-      this.#read(bytes)
-    }
+    else this.#read(bytes)
   }
 
-  #wait(user: Promise<string | undefined>, bytes: Uint8Array): void {
+  #wait(user: Promise<unknown>, bytes: Uint8Array): void {
     this.#early = [bytes]
     this.#client.pause()
-    void user.then((known) => {
+    void user.then(() => {
       const early = this.#early!
       this.#early = undefined
       if (this.#stage === 'closed') return
-      this.user = known
       this.#client.resume()
-      this.#read(early.shift()!)
-      for (const later of early) this.message(later)
+      for (const frame of early) this.message(frame)
       if (this.#asksNoMore) this.ended()
     })
   }
@@ -228,7 +219,7 @@ class ClientStream implements IncomingListener, Reply {
   // ---- hello ----
 
   #begin(hello: ClientHello): void {
-    const host = this.#host
+    const { channels, id, replica } = this.#host
     const { min, max } = PROTOCOL
     if (hello.protocolMin > max || hello.protocolMax < min) {
       const theirs = `${hello.protocolMin} to ${hello.protocolMax}`
@@ -237,30 +228,30 @@ class ClientStream implements IncomingListener, Reply {
       )
       return
     }
-    if (hello.clusterId.length > 0 && Buffer.compare(hello.clusterId, host.cluster().clusterId) !== 0) {
+    if (hello.clusterId.length > 0 && Buffer.compare(hello.clusterId, replica.cluster.clusterId) !== 0) {
       this.#refuse('this node belongs to another cluster than the one the client knows: check the endpoints')
       return
     }
-    const leader = host.leader()
-    if (hello.forward && leader !== undefined && leader.id !== host.id && !this.forwarded) {
+    const leader = replica.leaderHint()
+    if (hello.forward && leader !== undefined && leader.id !== id && !this.#caller.forwarded) {
       this.#stage = 'relaying'
       const toClient = (bytes: Uint8Array): void => this.#send(bytes)
       const dial = (listener: MessageListener): MessageStream =>
-        host.dialLeader(leader.id, this.#client, listener)
-      this.#relay = new Relay(this.#client, toClient, dial, host.applied)
+        channels.to(leader.id).stream(exchangeMethod.path, listener, callerHeaders(this.#caller))
+      this.#relay = new Relay(this.#client, toClient, dial, replica.applied)
       this.#relay.toLeader(encodeClientHello({ ...hello, forward: false, wantsApplied: true }))
       return
     }
     this.#stage = 'serving'
     this.#protocol = Math.min(hello.protocolMax, max)
-    this.#wantsApplied = this.forwarded && hello.wantsApplied === true
+    this.#wantsApplied = this.#caller.forwarded === true && hello.wantsApplied === true
     this.#greet()
   }
 
   #greet(): void {
-    const host = this.#host
-    const [nodeId, leader, members] = [host.id, host.leader(), host.members()]
-    this.#send(encodeServerHello({ protocol: this.#protocol, ...host.cluster(), nodeId, leader, members }))
+    const { id: nodeId, replica } = this.#host
+    const [leader, members] = [replica.leaderHint(), replica.memberChanges.clientAddresses()]
+    this.#send(encodeServerHello({ protocol: this.#protocol, ...replica.cluster, nodeId, leader, members }))
   }
 
   #refuse(details: string): void {
@@ -272,82 +263,96 @@ class ClientStream implements IncomingListener, Reply {
 
   #receive({ requests, refused }: ClientFrame): void {
     this.#owed += requests.length + refused.length
-    for (const { id, error } of refused) this.refused(id, invalid(error.message))
-    for (const request of requests) this.#ask(request)
+    for (const { id, error } of refused) this.#reject(id, error)
+    for (const request of requests) this.#submit(request)
   }
 
-  #ask({ id, body, trace }: ClientRequest): void {
-    this.trace = trace
-    const { store } = this.#host
+  #submit(request: ClientRequest): void {
+    const { id, body } = request
+    const { router } = this.#host
+    const caller = this.#callerOf(request)
     switch (body.type) {
       case 'command':
-      case 'hold':
-        this.#write(id, body)
-        return
+      case 'hold': {
+        const command = this.#decode(id, body.type, body.command)
+        if (command === undefined) return
+        if (body.type === 'hold') return this.#hold(id, command, body.command)
+        return router.submit(methodOfWrite(command.operation), command, caller, this, id, body.command)
+      }
       case 'read':
-        store.read(body, id, this)
-        return
+        return router.submit(methodOfRead(body), body, caller, this, id)
       case 'openSession':
-        store.changeSession({ type: 'open', ttlMs: body.ttlMs }, id, this)
-        return
+        return router.submit(KV_METHODS.OpenSession, { type: 'open', ttlMs: body.ttlMs }, caller, this, id)
       case 'closeSession':
-        store.changeSession({ type: 'close', session: body.session }, id, this)
+        return router.submit(
+          KV_METHODS.CloseSession,
+          { type: 'close', session: body.session },
+          caller,
+          this,
+          id,
+        )
     }
   }
 
-  #write(id: number, { type, command: given }: BodyOf<'command' | 'hold'>): void {
-    const { store } = this.#host
-    let command: Command
+  #callerOf({ peerName, authorization, trace }: ClientRequest): Caller {
+    if (this.stream === 'client') return trace === undefined ? this.#caller : { ...this.#caller, trace }
+    // As with the headers of a forwarded call, only a node with a certificate is believed about that of its client.
+    const isCertified = this.#client.certified !== undefined
+    return { peerName: (isCertified && peerName) || undefined, authorization, forwarded: true, trace }
+  }
+
+  #decode(id: number, type: 'command' | 'hold', bytes: Uint8Array): Command | undefined {
     try {
-      command = decodeCommand(given)
+      return decodeCommand(bytes)
     } catch (error) {
       if (!(error instanceof WireError)) throw error
-      if (type === 'hold') this.notHeld(id)
-      else this.refused(id, invalid(error.message))
-      return
+      if (type === 'hold') this.held(undefined, id)
+      else this.#reject(id, error)
+      return undefined
     }
-    if (type === 'hold') store.hold(command, id, this, given)
-    else store.write(command, id, this, given)
   }
 
-  // ---- answers ----
-
-  get hasToken(): boolean {
-    return this.#host.callers.hasToken(this.#client)
+  #hold(id: number, command: Command, bytes: Uint8Array): void {
+    const user = this.#host.callers.userOf(this.#caller)
+    if (user instanceof Promise) this.held(undefined, id)
+    else this.#host.replica.store.hold(command, bytes, user, (holding) => this.held(holding, id))
   }
+
+  #reject(id: number, { message }: WireError): void {
+    const error = invalid(message)
+    this.#host.router.observer.meter.failed(error)
+    this.failed(error, id)
+  }
+
+  // ---- responses ----
 
   get congested(): boolean {
     return this.#stage === 'closed' || this.#client.congested
   }
 
-  written(id: number, result: CommandResult): void {
-    this.#hasWritten = true
-    this.#answers.result(id, result)
+  succeeded(result: CommandResult | ReadAnswer, { id }: Request): void {
+    if ('entries' in result) {
+      const { revision, entries, rest } = result
+      // What was gathered before a large response goes first. Clients take messages up to a limit of their own, and no
+      // response alone is above the default one.
+      const size = readResultSize(revision, entries, rest)
+      if (this.#answers.size + size + ANSWER_OVERHEAD_BYTES > FRAME_BYTES) this.#flush()
+      this.#answers.read(id, revision, entries, rest, size)
+    } else {
+      this.#hasWritten = true
+      this.#answers.result(id, result)
+    }
     this.#flushSoon()
   }
 
-  found(id: number, revision: number, entries: FoundEntries, rest?: RangeRest): void {
-    // What was gathered before a large answer goes first. Clients take messages up to a limit of their own, and no
-    // answer alone is above the default one.
-    const size = readResultSize(revision, entries, rest)
-    if (this.#answers.size + size + ANSWER_OVERHEAD_BYTES > FRAME_BYTES) this.#flush()
-    this.#answers.read(id, revision, entries, rest, size)
+  failed(error: ErrorDetail, id: number): void {
+    this.#answers.error(id, error)
     this.#flushSoon()
   }
 
-  refused(id: number, detail: ErrorDetail): void {
-    this.#host.store.meter.failed(detail)
-    this.#answers.error(id, detail)
-    this.#flushSoon()
-  }
-
-  held(id: number, holding: Holding): void {
-    this.#answers.held(id, holding)
-    this.#flushSoon()
-  }
-
-  notHeld(id: number): void {
-    this.#answers.notHeld(id)
+  held(holding: Holding | undefined, id: number): void {
+    if (holding === undefined) this.#answers.notHeld(id)
+    else if (this.stream === 'client') this.#answers.held(id, holding)
     this.#flushSoon()
   }
 
@@ -363,9 +368,11 @@ class ClientStream implements IncomingListener, Reply {
     this.#flushing = false
     if (!this.#answers.empty) {
       this.#owed -= this.#answers.count
-      const frame = this.#answers.take()
+      const { applied, status } = this.#host.replica
+      const tellsCommit = this.stream === 'node' && this.#hasWritten
+      const frame = tellsCommit ? this.#answers.take(applied.index, status.term) : this.#answers.take()
       if (this.#stage !== 'closed') {
-        if (this.#wantsApplied && this.#hasWritten) this.#send(encodeApplied(this.#host.applied.index))
+        if (this.#wantsApplied && this.#hasWritten) this.#send(encodeApplied(applied.index))
         this.#send(frame)
       }
       this.#hasWritten = false
@@ -379,113 +386,6 @@ class ClientStream implements IncomingListener, Reply {
     else {
       this.#client.abort()
       this.closed()
-    }
-  }
-}
-
-/** While one side has this much to take, in bytes, the other side has to wait. */
-const MAX_RELAYED_BYTES = 256 * 1024
-
-/**
- * Passes a client's stream on to the leader, frame by frame, each side no faster than the other one takes it.
- *
- * The answer to a write waits until this node has applied the write, too, so that the client finds it here however it asks.
- */
-export class Relay implements MessageListener {
-  readonly #client: IncomingStream
-  readonly #leader: MessageStream
-  readonly #applied: ClientHost['applied']
-  /** The frames that wait until this node has applied what they answer, and all that came after them. */
-  #held: Uint8Array[] = []
-  #cancelWait: (() => void) | undefined
-  /** The end of the leader's stream, if it came while frames wait. */
-  #ending: { readonly why: StreamStatus | undefined } | undefined
-  readonly #toClient: (bytes: Uint8Array) => void
-
-  /**
-   * @param toClient sends a message to the client, or drops the client
-   * @param dial opens the stream to the leader
-   */
-  constructor(
-    client: IncomingStream,
-    toClient: (bytes: Uint8Array) => void,
-    dial: (listener: MessageListener) => MessageStream,
-    applied: ClientHost['applied'],
-  ) {
-    this.#applied = applied
-    this.#client = client
-    this.#toClient = toClient
-    this.#leader = dial(this)
-  }
-
-  // ---- what the client does ----
-
-  toLeader(bytes: Uint8Array): void {
-    this.#leader.send(bytes)
-    if (this.#leader.unsentBytes > MAX_RELAYED_BYTES) this.#client.pause()
-  }
-
-  /** The client has taken a part of what the leader said. */
-  clientTook(): void {
-    if (this.#client.unsentBytes <= MAX_RELAYED_BYTES) this.#leader.resume()
-  }
-
-  /** The client has ended its side. The leader ends the stream once it has answered everything. */
-  endOfRequests(): void {
-    this.#leader.end()
-  }
-
-  /** The client is gone. */
-  close(): void {
-    this.#cancelWait?.()
-    this.#leader.abort()
-  }
-
-  // ---- what the leader does ----
-
-  message(bytes: Uint8Array): void {
-    if (this.#cancelWait !== undefined) {
-      this.#held.push(bytes)
-      return
-    }
-    let upTo: LogIndex | undefined
-    try {
-      upTo = decodeApplied(bytes)
-    } catch (error) {
-      if (!(error instanceof WireError)) throw error
-      this.#leader.abort()
-      this.closed({ code: status.INTERNAL, details: error.message })
-      return
-    }
-    if (upTo === undefined) {
-      this.#toClient(bytes)
-      if (this.#client.unsentBytes > MAX_RELAYED_BYTES) this.#leader.pause()
-    } else if (upTo > this.#applied.index) {
-      this.#leader.pause()
-      this.#cancelWait = this.#applied.whenReached(upTo, () => this.#goOn())
-    }
-  }
-
-  #goOn(): void {
-    this.#cancelWait = undefined
-    const held = this.#held
-    this.#held = []
-    for (const bytes of held) this.message(bytes)
-    if (this.#cancelWait !== undefined) return
-    this.clientTook()
-    if (this.#ending !== undefined) this.closed(this.#ending.why)
-  }
-
-  left(): void {
-    if (this.#leader.unsentBytes <= MAX_RELAYED_BYTES) this.#client.resume()
-  }
-
-  closed(why: StreamStatus | undefined): void {
-    if (this.#cancelWait !== undefined) this.#ending = { why }
-    else if (why === undefined) this.#client.end()
-    else {
-      const details = `the stream to the leader broke: ${why.details}`
-      this.#client.fail({ code: status.UNAVAILABLE, details })
     }
   }
 }

@@ -1,19 +1,20 @@
-import type { Method as MethodName } from '../replica/request-meter.ts'
+import { isOwnPassword } from '../kv/rights.ts'
 import type { Codec } from '../wire/codec.ts'
-import { refusalFor } from '../wire/error-detail.ts'
+import { refusal, refusalFor } from '../wire/error-detail.ts'
 import { encodedRead, futureRevision, type ReadAnswer, type ReadRequest } from '../wire/reads.ts'
 import { rightsTable } from '../wire/rights.ts'
 import { kvMethods } from '../wire/services.ts'
-import type { Command, CommandResult, KeyEntry, SessionChange } from '../wire/types.ts'
+import type { Command, CommandResult, KeyEntry, Operation, SessionChange } from '../wire/types.ts'
 import * as leases from '../wire/unary/leases.ts'
 import * as reads from '../wire/unary/reads.ts'
 import * as rights from '../wire/unary/rights.ts'
 import * as sessions from '../wire/unary/sessions.ts'
 import * as writes from '../wire/unary/writes.ts'
-import { ID, type LeaderMethod } from './routed-request.ts'
+import type { MethodName } from './request-meter.ts'
+import type { Method } from './request.ts'
 
-type Write = Omit<LeaderMethod<Command, CommandResult>, 'path'>
-type Read = Omit<LeaderMethod<ReadRequest, ReadAnswer>, 'path'>
+type Write = Omit<Method<Command, CommandResult>, 'path'>
+type Read = Omit<Method<ReadRequest, ReadAnswer>, 'path'>
 type Response = Codec<Partial<CommandResult>, CommandResult>
 
 /** The fields of a result that a response may leave out. */
@@ -25,10 +26,10 @@ function resultOf({ encode, decode }: Response): Codec<CommandResult> {
 
 function write<Asked extends Command>(request: Codec<Asked>, response: Response): Write {
   return {
-    isRead: false,
+    kind: 'command',
     request: request as unknown as Codec<Command>,
     response: resultOf(response),
-    ask: (command, reply, store) => store.write(command, ID, reply),
+    execute: (asked, { store }) => store.write(asked.body, asked, asked.bytes),
   }
 }
 
@@ -36,17 +37,17 @@ function change<Type extends SessionChange['type'], Fields>(
   type: Type,
   request: Codec<Fields>,
   response: Response,
-): Omit<LeaderMethod<Fields & { readonly type: Type }, CommandResult>, 'path'> {
+): Omit<Method<Fields & { readonly type: Type }, CommandResult>, 'path'> {
   return {
-    isRead: false,
+    kind: 'other',
     request: { encode: request.encode, decode: (bytes) => ({ type, ...request.decode(bytes) }) },
     response: resultOf(response),
-    ask: (asked, reply, store) => store.changeSession(asked as unknown as SessionChange, ID, reply),
+    execute: (asked, { store }) => store.changeSession(asked.body as unknown as SessionChange, asked),
   }
 }
 
 function read(request: Codec<ReadRequest>, response: Codec<ReadAnswer>): Read {
-  return { isRead: true, request, response, ask: (asked, reply, store) => store.read(asked, ID, reply) }
+  return { kind: 'read', request, response, execute: (asked, { store }) => store.read(asked) }
 }
 
 const LATEST = { keys: [], consistency: 'linearizable', revision: 0 } as const
@@ -102,7 +103,7 @@ export const KV_METHODS = withPaths({
   Transaction: write(writes.transactionRequest, writes.transactionResponse),
   Compact: {
     ...write(writes.compactRequest, writes.compactResponse),
-    refusalOf({ revision, succeeded }: CommandResult, { operation }: Command) {
+    errorOf({ revision, succeeded }: CommandResult, { operation }: Command) {
       if (succeeded || operation.type !== 'compact') return undefined
       return refusalFor('FUTURE_REVISION', futureRevision(operation.revision, revision))
     },
@@ -111,7 +112,18 @@ export const KV_METHODS = withPaths({
   RevokeLease: write(leases.revokeLeaseRequest, leases.revokeLeaseResponse),
   KeepLeaseAlive: leaseRead(true),
   LeaseTimeToLive: leaseRead(false),
-  ChangeRights: write(rights.changeRightsRequest, rights.changeRightsResponse),
+  ChangeRights: {
+    ...write(rights.changeRightsRequest, rights.changeRightsResponse),
+    execute(request, { callers, store }) {
+      const { body, bytes, caller, user } = request
+      // Otherwise somebody with a stolen token could log in forever.
+      if (!isOwnPassword(body.operation, user) || !callers.hasToken(caller))
+        return store.write(body, request, bytes)
+      request.fail(
+        refusal('PERMISSION_DENIED', 'a token is not enough to set your password: log in with the old one'),
+      )
+    },
+  } satisfies Write as Write,
   Rights: read(
     { encode: () => Buffer.alloc(0), decode: () => ({ ...LATEST, rights: true }) },
     {
@@ -128,7 +140,31 @@ function withPaths<Methods extends Partial<Record<keyof typeof kvMethods, object
 ): { readonly [Name in keyof Methods]: Methods[Name] & { readonly path: string } } {
   const named = Object.entries(methods).map(([name, method]) => [
     name,
-    { ...method, path: kvMethods[name as keyof typeof kvMethods].path },
+    { ...method, name, path: kvMethods[name as keyof typeof kvMethods].path },
   ])
   return Object.freeze(Object.fromEntries(named)) as ReturnType<typeof withPaths<Methods>>
+}
+
+const METHOD_OF: Readonly<Record<Operation['type'], Method<Command, CommandResult>>> = Object.freeze({
+  put: KV_METHODS.Put,
+  putMany: KV_METHODS.PutMany,
+  delete: KV_METHODS.Delete,
+  cas: KV_METHODS.CompareAndSwap,
+  compact: KV_METHODS.Compact,
+  transaction: KV_METHODS.Transaction,
+  grantLease: KV_METHODS.GrantLease,
+  revokeLease: KV_METHODS.RevokeLease,
+  rights: KV_METHODS.ChangeRights,
+})
+
+/** The method for a write. */
+export function methodOfWrite({ type }: Operation): Method<Command, CommandResult> {
+  return METHOD_OF[type]
+}
+
+/** The method for a read. */
+export function methodOfRead({ keys, range, leases, rights }: ReadRequest): Method<ReadRequest, ReadAnswer> {
+  if (rights) return KV_METHODS.Rights
+  if (leases !== undefined) return leases.renew ? KV_METHODS.KeepLeaseAlive : KV_METHODS.LeaseTimeToLive
+  return range !== undefined ? KV_METHODS.Range : keys.length === 1 ? KV_METHODS.Get : KV_METHODS.GetMany
 }

@@ -9,34 +9,35 @@ import {
 } from '../wire/log-level.ts'
 import { logLevelMethod } from '../wire/services.ts'
 import type { Callers } from './callers.ts'
-import { ID, type LeaderMethod } from './routed-request.ts'
+import type { Method } from './request.ts'
 
 /** `Cluster.LogLevel`: tells or sets the log level of this node. It is never forwarded, so it works without a leader. */
 export function logLevelHere(
   id: string,
   logger: Logger,
   callers: Pick<Callers, 'refusalOf'>,
-): LeaderMethod<LogLevelRequest, LogLevelResponse> {
+): Method<LogLevelRequest, LogLevelResponse> {
   return {
     path: logLevelMethod.path,
     request: logLevelRequest,
     response: logLevelResponse,
-    isRead: false,
-    ask({ level, node }, reply) {
+    kind: 'other',
+    execute(request) {
+      const { level, node } = request.body
       if (node !== '' && node !== id)
-        return reply.refused(ID, refusal('UNAVAILABLE', `this is another node, ${id}`))
-      void callers.refusalOf(reply.caller).then((denied) => {
-        if (denied !== undefined) return reply.refused(ID, denied)
+        return request.fail(refusal('UNAVAILABLE', `this is another node, ${id}`))
+      void callers.refusalOf(request.caller).then((denied) => {
+        if (denied !== undefined) return request.fail(denied)
         const previous = logger.level
         if (level !== '' && level !== previous) {
           if (!LOG_LEVELS.some((name) => name === level))
-            return reply.refused(ID, invalid(`that is not a log level: give one of ${LOG_LEVELS.join(', ')}`))
+            return request.fail(invalid(`that is not a log level: give one of ${LOG_LEVELS.join(', ')}`))
           // Logged whatever the two levels are, so that a log that falls silent says why.
           logger.level = 'info'
-          logger.info({ from: previous, to: level, user: reply.user }, 'the log level has changed')
+          logger.info({ from: previous, to: level, user: request.user }, 'the log level has changed')
           logger.level = level
         }
-        reply.answered({ level: logger.level, previous })
+        request.succeed({ level: logger.level, previous })
       })
     },
   }

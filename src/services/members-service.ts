@@ -9,7 +9,7 @@ import {
 } from '../wire/members.ts'
 import { membersMethod } from '../wire/services.ts'
 import type { Callers } from './callers.ts'
-import { ID, type LeaderMethod } from './routed-request.ts'
+import type { Method } from './request.ts'
 
 /** The cluster to which the node belongs. */
 export interface ClusterName {
@@ -22,25 +22,25 @@ export function membersAtLeader(
   replica: Pick<Replica, 'leaderHint' | 'memberChanges' | 'status'>,
   callers: Pick<Callers, 'refusalOf'>,
   cluster: ClusterName,
-): LeaderMethod<MembersRequest, MembersResponse> {
+): Method<MembersRequest, MembersResponse> {
   const { memberChanges } = replica
   return {
     path: membersMethod.path,
     request: membersRequest,
     response: membersResponse,
-    isRead: false,
-    ask(request, reply) {
+    kind: 'other',
+    execute(request) {
       if (replica.status.role !== 'leader') {
         const addressOf = (): string => replica.leaderHint()?.clientAddress ?? ''
-        reply.refused(ID, notLeader(replica.status, addressOf))
+        request.fail(notLeader(replica.status, addressOf))
         return
       }
       const change = async (): Promise<ErrorDetail | undefined> =>
-        (await callers.refusalOf(reply.caller)) ?? (await memberChanges.change(request))
-      const changed = request.changes.length > 0 ? change() : Promise.resolve(undefined)
+        (await callers.refusalOf(request.caller)) ?? (await memberChanges.change(request.body))
+      const changed = request.body.changes.length > 0 ? change() : Promise.resolve(undefined)
       void changed.then((refusal) => {
-        if (refusal === undefined) reply.answered({ ...cluster, members: memberChanges.list() })
-        else reply.refused(ID, refusal)
+        if (refusal === undefined) request.succeed({ ...cluster, members: memberChanges.list() })
+        else request.fail(refusal)
       })
     },
   }

@@ -3,7 +3,8 @@ import { notLeader } from '../replica/refusals.ts'
 import type { Replica } from '../replica/replica.ts'
 import { detailFrom, type ErrorDetail, refusal } from '../wire/error-detail.ts'
 import type { Callers } from './callers.ts'
-import { type Caller, ID, type LeaderMethod } from './routed-request.ts'
+import type { Caller } from '../rpc/message-stream.ts'
+import type { Method } from './request.ts'
 
 /**
  * A method of the leader that makes nodes write files or call other machines. It needs the role root or, with access control off,
@@ -14,9 +15,9 @@ import { type Caller, ID, type LeaderMethod } from './routed-request.ts'
 export function operatorMethod<Request, Answer extends object>(
   replica: Pick<Replica, 'leaderHint' | 'rights' | 'status'>,
   callers: Pick<Callers, 'refusalOf'>,
-  method: Pick<LeaderMethod<Request, Answer>, 'path' | 'request' | 'response'>,
+  method: Pick<Method<Request, Answer>, 'path' | 'request' | 'response'>,
   run: (request: Request) => Promise<Answer | ErrorDetail>,
-): LeaderMethod<Request, Answer> {
+): Method<Request, Answer> {
   async function answer(request: Request, caller: Caller): Promise<Answer | ErrorDetail> {
     // A follower checks before it forwards, because only it knows where the call came from.
     const denied = await callers.refusalOf(caller)
@@ -33,13 +34,13 @@ export function operatorMethod<Request, Answer extends object>(
   }
   return {
     ...method,
-    isRead: false,
-    ask(request, reply) {
-      void answer(request, reply.caller)
+    kind: 'other',
+    execute(request) {
+      void answer(request.body, request.caller)
         .catch((error: unknown) =>
           error instanceof BalsaError ? detailFrom(error) : refusal('UNAVAILABLE', String(error)),
         )
-        .then((result) => ('notExecuted' in result ? reply.refused(ID, result) : reply.answered(result)))
+        .then((result) => ('notExecuted' in result ? request.fail(result) : request.succeed(result)))
     },
   }
 }

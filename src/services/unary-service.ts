@@ -1,70 +1,61 @@
+import type { AppliedLog } from '../replica/applied-log.ts'
 import { grpcError } from '../rpc/grpc-errors.ts'
-import type { CallStatus } from '../rpc/trailers.ts'
+import { encodeHeaders } from '../rpc/http2/hpack.ts'
 import type { UnaryCall, UnaryHandler } from '../rpc/unary-call.ts'
 import { invalid, type ErrorDetail } from '../wire/error-detail.ts'
 import { WireError } from '../wire/protobuf.ts'
-import type { CommandResult } from '../wire/types.ts'
-import { appliedTrailers } from './forwarder.ts'
-import { type LeaderMethod, RoutedRequest, type Ways } from './routed-request.ts'
+import { APPLIED_TRAILER } from './forwarder.ts'
+import type { Method, Request, Responder } from './request.ts'
+import type { Router } from './router.ts'
 
-/** Whatever its messages are. */
-type AnyMethod = Pick<LeaderMethod<never, never>, 'path'>
+type Applied = Pick<AppliedLog, 'index'>
 
 /** The handlers of unary methods, by path. */
-export function unaryHandlers(ways: Ways, methods: readonly AnyMethod[]): ReadonlyMap<string, UnaryHandler> {
-  return new Map(
-    methods.map((method) => [method.path, unaryHandler(ways, method as LeaderMethod<unknown, unknown>)]),
-  )
-}
-
-function unaryHandler(ways: Ways, method: LeaderMethod<unknown, unknown>): UnaryHandler {
-  const { decode } = method.request
-  return (call) => {
-    let request: unknown
+export function unaryHandlers(
+  router: Router,
+  applied: Applied,
+  methods: readonly Method<unknown, unknown>[],
+): ReadonlyMap<string, UnaryHandler> {
+  const handlerOf = (method: Method<unknown, unknown>) => (call: UnaryCall) => {
+    let body: unknown
     try {
-      request = decode(call.request)
+      body = method.request.decode(call.request)
     } catch (error) {
       if (!(error instanceof WireError)) throw error
       const why = invalid(error.message)
-      ways.store.meter.failed(why)
-      call.fail(grpcError(why))
-      return
+      router.observer.meter.failed(why)
+      return call.fail(grpcError(why))
     }
-    new UnaryRequest(ways, method, request, call).ask()
+    router.submit(method, body, call, new UnaryResponder(call, applied))
   }
+  return new Map(methods.map((method) => [method.path, handlerOf(method)]))
 }
 
-/** A request by a unary call. What the leader gets and answers is passed on as it is: both sides may know more than this node. */
-class UnaryRequest extends RoutedRequest<unknown, unknown> {
-  declare readonly caller: UnaryCall
-  #hasWritten = false
+class UnaryResponder implements Responder<unknown> {
+  readonly call: UnaryCall
+  readonly #applied: Applied
 
-  override written(id: number, result: CommandResult): void {
-    this.#hasWritten = true
-    super.written(id, result)
+  constructor(call: UnaryCall, applied: Applied) {
+    this.call = call
+    this.#applied = applied
   }
 
-  protected encoded(): Uint8Array {
-    return this.caller.request
+  get congested(): boolean {
+    return this.call.congested
   }
 
-  answered(answer: unknown): void {
-    const response = this.method.response.encode(answer)
+  succeeded(result: unknown, { index, method }: Request): void {
+    const response = method.response.encode(result)
+    if (!this.call.forwarded || index === 0) return this.call.answer(response)
     // The node that has forwarded a write waits until it has applied it, too.
-    if (this.caller.forwarded && this.#hasWritten)
-      this.caller.answer(response, appliedTrailers(this.ways.applied.index))
-    else this.caller.answer(response)
+    const trailers = encodeHeaders([
+      ['grpc-status', '0'],
+      [APPLIED_TRAILER, String(this.#applied.index)],
+    ])
+    this.call.answer(response, trailers)
   }
 
-  protected answeredByLeader(response: Uint8Array): void {
-    this.caller.answer(response)
-  }
-
-  protected refusedByLeader(why: CallStatus): void {
-    this.caller.fail(why)
-  }
-
-  protected failed(detail: ErrorDetail): void {
-    this.caller.fail(grpcError(detail))
+  failed(error: ErrorDetail): void {
+    this.call.fail(grpcError(error))
   }
 }

@@ -80,6 +80,15 @@ function writeMessage(writer: Writer, message: Message): void {
       writer.optionalUint(2, message.lowSpaceBytes ?? 0)
       writer.optionalUint(3, message.leaseUntil ?? 0)
       for (const command of message.held ?? []) writer.bytes(4, command)
+      writer.optionalUint(5, message.scannedRevision ?? 0)
+      break
+    case 'readIndex':
+      writer.optionalUint(1, message.context)
+      break
+    case 'readIndexReply':
+      writer.optionalUint(1, message.context)
+      writer.optionalUint(2, message.index)
+      writer.optionalUint(3, message.leaderCommit)
       break
     case 'timeoutNow':
       break // the envelope says everything
@@ -97,6 +106,8 @@ const BODY_FIELD: Readonly<Record<Message['type'], number>> = Object.freeze({
   heartbeat: 10,
   heartbeatReply: 11,
   timeoutNow: 12,
+  readIndex: 13,
+  readIndexReply: 14,
 })
 
 /**
@@ -160,6 +171,8 @@ function readMessage(reader: Reader): Message {
       case 0x52:
       case 0x5a:
       case 0x62:
+      case 0x6a:
+      case 0x72:
         field = tag >>> 3
         body = reader.nested()
         break
@@ -208,16 +221,23 @@ function readBody(envelope: Envelope, field: number, body: Reader): Message {
     }
     case BODY_FIELD.timeoutNow:
       return { type: 'timeoutNow', from, to, term }
+    case BODY_FIELD.readIndex:
+      return { type: 'readIndex', from, to, term, context: readNumbers(body)[0] }
+    case BODY_FIELD.readIndexReply: {
+      const [context, index, leaderCommit] = readNumbers(body)
+      return { type: 'readIndexReply', from, to, term, context, index, leaderCommit }
+    }
     default: {
       const held: Uint8Array[] = []
-      const [readContext, lowSpaceBytes, leaseUntil] = readNumbers(body, 0x22, held)
+      const [readContext, lowSpaceBytes, leaseUntil, , scannedRevision] = readNumbers(body, 0x22, held)
       const reply = { type: 'heartbeatReply', from, to, term, readContext } as const
-      if (lowSpaceBytes === 0 && leaseUntil === 0 && held.length === 0) return reply
+      if (lowSpaceBytes + leaseUntil + held.length + scannedRevision === 0) return reply
       return {
         ...reply,
         ...(lowSpaceBytes > 0 && { lowSpaceBytes }),
         ...(leaseUntil > 0 && { leaseUntil }),
         ...(held.length > 0 && { held }),
+        ...(scannedRevision > 0 && { scannedRevision }),
       }
     }
   }
@@ -237,20 +257,21 @@ function readVoteReply(envelope: Envelope, type: RequestVoteReply['type'], body:
 }
 
 /**
- * Reads the varint fields 1 to 4 of a message. Another field, with the tag `commandsTag`, may have commands. They are copied
+ * Reads the varint fields 1 to 5 of a message. Another field, with the tag `commandsTag`, may have commands. They are copied
  * into `commands`.
  */
 function readNumbers(
   body: Reader,
   commandsTag = 0,
   commands: Uint8Array[] = [],
-): [number, number, number, number] {
-  const numbers: [number, number, number, number] = [0, 0, 0, 0]
+): [number, number, number, number, number] {
+  const numbers: [number, number, number, number, number] = [0, 0, 0, 0, 0]
   for (let tag = body.tag(); tag !== 0; tag = body.tag()) {
     if (tag === 0x08) numbers[0] = body.uint()
     else if (tag === 0x10) numbers[1] = body.uint()
     else if (tag === 0x18) numbers[2] = body.uint()
     else if (tag === 0x20) numbers[3] = body.uint()
+    else if (tag === 0x28) numbers[4] = body.uint()
     else if (tag === commandsTag) {
       assertRoom(commands.length, 'commands')
       commands.push(new Uint8Array(body.bytes()))

@@ -6,13 +6,15 @@ import { run } from '../support/programs.ts'
 import type { Calls, RequestCalls } from './support/count-calls.ts'
 
 /**
- * The maximum number of function calls in src/, outside src/rpc/, for one request through the etcd API to the leader of a quiet
+ * The maximum number of function calls in src/, outside src/rpc/, for one request through the etcd API to a quiet
  * cluster. Such code is rarely optimized yet, so its time follows its calls, and calls can be counted exactly. Lower a budget
  * when the path gets shorter. `BALSA_SHOW_CALLS=40` prints the 40 most called functions.
  */
 const BUDGETS = {
   put: { leader: 2150, follower: 950 },
   get: { leader: 875, follower: 290 },
+  'put at a follower': { leader: 2500, follower: 2000 },
+  'get at a follower': { leader: 875, follower: 875 },
 }
 
 const PROGRAM = fileURLToPath(new URL('support/count-calls.ts', import.meta.url))

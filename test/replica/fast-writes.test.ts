@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { KV_LIMITS } from '../../src/kv/limits.ts'
 import { HeldWrites } from '../../src/nilext/held-writes.ts'
-import type { Reply, WriteCall } from '../../src/replica/calls.ts'
+import type { Reply, PendingWrite } from '../../src/replica/pending.ts'
 import { HeartbeatNotes } from '../../src/replica/driver.ts'
 import { EntryKind } from '../../src/raft/types.ts'
 import type { Holding } from '../../src/wire/fast-writes.ts'
@@ -44,7 +44,7 @@ class Client implements Reply {
     this.heard.push(`${id} not held`)
   }
 
-  write(id: number, session: number, key: string): WriteCall {
+  write(id: number, session: number, key: string): PendingWrite {
     const fast = fastPut(session, id, key)
     return { id, reply: this, kind: EntryKind.Command, data: fast.data, fast }
   }

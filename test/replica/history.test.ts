@@ -8,7 +8,7 @@ import {
   CompactionSchedule,
 } from '../../src/replica/state/compaction-schedule.ts'
 import { LongReads } from '../../src/replica/reads.ts'
-import type { ReadCall, Reply } from '../../src/replica/calls.ts'
+import type { PendingRead, Reply } from '../../src/replica/pending.ts'
 import { tooBusy } from '../../src/replica/refusals.ts'
 import { type ErrorDetail, refusal } from '../../src/wire/error-detail.ts'
 import { ManualClock } from '../support/manual-clock.ts'
@@ -36,7 +36,7 @@ class SlowRead implements PastRead {
 }
 
 /** A read at revision 7, and what became of it. */
-class Call implements ReadCall, Reply {
+class Call implements PendingRead, Reply {
   readonly id = 1
   readonly reply = this
   readonly user = undefined

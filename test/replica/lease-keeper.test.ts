@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { KV_LIMITS } from '../../src/kv/limits.ts'
 import type { Role } from '../../src/raft/types.ts'
-import type { ReadCall } from '../../src/replica/calls.ts'
+import type { PendingRead } from '../../src/replica/pending.ts'
 import { LeaseKeeper, CHECK_MS } from '../../src/replica/lease-keeper.ts'
 import { leadershipLost } from '../../src/replica/refusals.ts'
 import { decodeExpiry } from '../../src/wire/expiry.ts'
@@ -40,7 +40,7 @@ class Leader {
   }
 
   ask(lease: bigint | bigint[], renew: boolean, keys = false): void {
-    const call: ReadCall = {
+    const call: PendingRead = {
       ...{ id: 0, keys: [], revision: 0 },
       reply: {
         user: undefined,

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Heartbeat } from '../../src/raft/messages.ts'
-import { NOBODY, type ReadCall } from '../../src/replica/calls.ts'
+import { NOBODY, type PendingRead } from '../../src/replica/pending.ts'
 import { Store } from '../../src/replica/store.ts'
 import { WHOLE_RANGE } from '../../src/wire/range.ts'
 import { Driven, RecordedRead } from './support/driven.ts'
@@ -54,10 +54,10 @@ describe('a read under the lease', () => {
 
 describe('the entrance', () => {
   it('lets the lease be enough for keys and ranges if the client says so, but never for leases of keys', () => {
-    const asked: ReadCall[] = []
+    const asked: PendingRead[] = []
     const never = (): void => assert.fail('only reads that have to be confirmed are asked for')
     const replication = {
-      read: (call: ReadCall) => void asked.push(call),
+      read: (call: PendingRead) => void asked.push(call),
       write: never,
       readApplied: never,
       hold: never,

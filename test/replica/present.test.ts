@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { StateMachine } from '../../src/kv/types.ts'
 import { EntryKind } from '../../src/raft/types.ts'
-import type { WriteCall } from '../../src/replica/calls.ts'
+import type { PendingWrite } from '../../src/replica/pending.ts'
 import { Store } from '../../src/replica/store.ts'
 import { presentOfAll } from '../../src/replica/reads.ts'
 import type { ErrorDetail } from '../../src/wire/error-detail.ts'
@@ -55,13 +55,13 @@ describe('the present of many keys', () => {
 })
 
 describe('a write of many pairs', () => {
-  function write(count: number): { proposed: WriteCall[]; refused: ErrorDetail[] } {
-    const proposed: WriteCall[] = []
+  function write(count: number): { proposed: PendingWrite[]; refused: ErrorDetail[] } {
+    const proposed: PendingWrite[] = []
     const refused: ErrorDetail[] = []
     const never = (): void => assert.fail('nothing is applied here')
     const limits = { maxKeyBytes: 100, maxValueBytes: 100, maxRequestBytes: MiB }
     const replication = {
-      write: (call: WriteCall) => void proposed.push(call),
+      write: (call: PendingWrite) => void proposed.push(call),
       read: never,
       readApplied: never,
       hold: never,

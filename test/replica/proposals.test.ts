@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { EntryKind, type LogEntry } from '../../src/raft/types.ts'
-import { OWN_SESSION, type WriteCall } from '../../src/replica/calls.ts'
+import { OWN_SESSION, type PendingWrite } from '../../src/replica/pending.ts'
 import { fairBatch, Proposals } from '../../src/replica/writes/proposals.ts'
 import { leadershipLost, notLeader } from '../../src/replica/refusals.ts'
 import { refusal } from '../../src/wire/error-detail.ts'
@@ -17,7 +17,7 @@ function proposals(maxWaitingProposals = 10, maxWaitingBytes = 100): Proposals {
 }
 
 /** A call that notes in `ended` how it ended. */
-function call(name: string, ended: string[], bytes = 10, session?: number): WriteCall {
+function call(name: string, ended: string[], bytes = 10, session?: number): PendingWrite {
   return {
     kind: EntryKind.Command,
     data: new Uint8Array(bytes),

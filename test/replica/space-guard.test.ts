@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { pino } from 'pino'
 import { Store } from '../../src/replica/store.ts'
-import { NOBODY, type WriteCall } from '../../src/replica/calls.ts'
+import { NOBODY, type PendingWrite } from '../../src/replica/pending.ts'
 import { lowSpace } from '../../src/replica/refusals.ts'
 import { SpaceGuard } from '../../src/replica/health/disk-space.ts'
 import type { Operation } from '../../src/wire/types.ts'
@@ -164,9 +164,9 @@ describe('low on space', () => {
   })
 
   it('puts and compare-and-sets take space; deletes, sessions and what is wrong do not', () => {
-    const calls: WriteCall[] = []
+    const calls: PendingWrite[] = []
     const replication = {
-      write: (call: WriteCall) => void calls.push(call),
+      write: (call: PendingWrite) => void calls.push(call),
       read() {},
       readApplied() {},
       hold() {},

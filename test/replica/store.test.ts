@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { Reply, WriteCall } from '../../src/replica/calls.ts'
+import type { Reply, PendingWrite } from '../../src/replica/pending.ts'
 import { Store } from '../../src/replica/store.ts'
 import { decodeCommand, encodeCommand } from '../../src/wire/command.ts'
 import { MAX_FAST_BYTES } from '../../src/wire/fast-writes.ts'
@@ -19,7 +19,7 @@ function outcomeOf(operation: Operation, session = 7): string {
     refused: (_id, { message }) => void heard.push(message),
   }
   const never = (): void => assert.fail('only writes come here')
-  const write = ({ fast }: WriteCall): void => void heard.push(fast ? 'written fast' : 'written')
+  const write = ({ fast }: PendingWrite): void => void heard.push(fast ? 'written fast' : 'written')
   const store = new Store({ write, read: never, readApplied: never, hold: never }, LIMITS)
   store.write({ session, sequence: 1, firstUnacked: 1, operation, fast: true }, 1, reply)
   assert.equal(heard.length, 1)
@@ -38,7 +38,7 @@ describe('the store of a node', () => {
       const exact = encodeCommand({ session: 7, sequence: 1, firstUnacked: 1, operation })
       const logged: Uint8Array[] = []
       const never = (): void => assert.fail('only writes come here')
-      const write = ({ data }: WriteCall): void => void logged.push(data)
+      const write = ({ data }: PendingWrite): void => void logged.push(data)
       const reply: Reply = { user: undefined, congested: false, written: never, found: never, refused: never }
       const store = new Store({ write, read: never, readApplied: never, hold: never }, LIMITS)
       // Field 1 is a number. Some releases skip it as bytes, others refuse it after the operation.
@@ -65,7 +65,7 @@ describe('the store of a node', () => {
     const logged = (operation: Operation): Operation | string => {
       const heard: (Operation | string)[] = []
       const never = (): void => assert.fail('only writes come here')
-      const write = ({ data }: WriteCall): void => void heard.push(decodeCommand(data).operation)
+      const write = ({ data }: PendingWrite): void => void heard.push(decodeCommand(data).operation)
       const reply: Reply = {
         ...{ user: 'ann', congested: false, written: never, found: never },
         refused: (_id, { message }) => void heard.push(message),

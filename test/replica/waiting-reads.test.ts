@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Rights } from '../../src/kv/rights.ts'
 import type { PastRead, StateMachine } from '../../src/kv/types.ts'
-import type { ReadCall } from '../../src/replica/calls.ts'
+import type { PendingRead } from '../../src/replica/pending.ts'
 import { stateReplaced, tooBusy } from '../../src/replica/refusals.ts'
 import { WaitingReads } from '../../src/replica/reads.ts'
 import { ManualClock } from '../support/manual-clock.ts'
@@ -40,7 +40,7 @@ class Stage {
   })
 
   /** A read that takes `milliseconds`, or fails with `error`. */
-  call(name: string, milliseconds: number, error?: Error, revision = 0): ReadCall {
+  call(name: string, milliseconds: number, error?: Error, revision = 0): PendingRead {
     const { clock, log } = this
     return {
       id: 3,
@@ -64,7 +64,7 @@ class Stage {
   }
 
   /** A round that a majority has confirmed. */
-  confirmed(...calls: ReadCall[]): void {
+  confirmed(...calls: PendingRead[]): void {
     for (const call of calls) this.reads.add(call)
     this.reads.confirmed(this.reads.begin())
   }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Durations } from '../../src/clock.ts'
-import type { Reply } from '../../src/replica/calls.ts'
+import type { Reply } from '../../src/replica/pending.ts'
 import { RequestMeter } from '../../src/replica/request-meter.ts'
 import { ActivityRecorder } from '../../src/services/activity.ts'
 import { invalid } from '../../src/wire/error-detail.ts'

@@ -4,7 +4,7 @@ import { Client, credentials, type ServiceError } from '@grpc/grpc-js'
 import { systemClock } from '../../src/clock.ts'
 import { Forwarder } from '../../src/services/forwarder.ts'
 import { Store } from '../../src/replica/store.ts'
-import type { WriteCall } from '../../src/replica/calls.ts'
+import type { PendingWrite } from '../../src/replica/pending.ts'
 import { KV_METHODS } from '../../src/services/kv-methods.ts'
 import type { LeaderMethod, Ways } from '../../src/services/routed-request.ts'
 import { unaryHandlers } from '../../src/services/unary-service.ts'
@@ -39,7 +39,7 @@ const AS_NODE = { headers: { [NODE_HEADER]: nodeHeaderOf({ id: 'a', incarnation:
  * @param more what else is said of its port
  */
 async function listen(
-  write: (call: WriteCall) => void,
+  write: (call: PendingWrite) => void,
   peers: Map<string, string>,
   forwarder = new Forwarder({ others: peers }, AS_NODE),
   more: Partial<ServerOptions> = {},
@@ -58,7 +58,7 @@ async function listen(
   return `127.0.0.1:${await server.listen('127.0.0.1', 0)}`
 }
 
-function refusesFor(leader: string): (call: WriteCall) => void {
+function refusesFor(leader: string): (call: PendingWrite) => void {
   const hint = { id: leader, clientAddress: '', term: 1 }
   return (call) =>
     call.reply.refused(call.id, {
@@ -91,7 +91,7 @@ describe('a request that a follower passes on', () => {
     const asked: string[] = []
     const peers = new Map<string, string>()
     const node = (id: string, other: string, port: Partial<ServerOptions>): Promise<string> => {
-      const write = (call: WriteCall): void => {
+      const write = (call: PendingWrite): void => {
         asked.push(id)
         // A loop must end, or it takes the machine with it.
         if (asked.length < 10) refusesFor(other)(call)
@@ -120,12 +120,12 @@ describe('a request that a follower passes on', () => {
       leader: { id: leader, clientAddress: '', term },
     })
     const peers = new Map<string, string>()
-    const old = (call: WriteCall): void => {
+    const old = (call: PendingWrite): void => {
       asked.push('b')
       call.reply.refused(call.id, refusal('a', 2))
     }
     peers.set('b', await listen(old, peers, undefined, { forwarded: true }))
-    const successor = (call: WriteCall): void => {
+    const successor = (call: PendingWrite): void => {
       asked.push('a')
       const last: ErrorDetail = { code: 'ABORTED', message: 'here', notExecuted: true, leader: undefined }
       call.reply.refused(call.id, asked.length === 1 ? refusal('b', 1) : last)
@@ -166,8 +166,8 @@ describe('a request that a follower passes on', () => {
   })
 
   it('is answered when this node has applied what it has changed', async () => {
-    const forwarded: WriteCall['forwarded'][] = []
-    const changes = (call: WriteCall): void => {
+    const forwarded: PendingWrite['forwarded'][] = []
+    const changes = (call: PendingWrite): void => {
       forwarded.push(call.forwarded)
       call.reply.written(call.id, { revision: 9, succeeded: true, current: undefined, session: 0 })
     }
@@ -212,7 +212,7 @@ describe('a request that a follower passes on', () => {
 
   it('arrives as it was sent', async () => {
     const arrived: Uint8Array[] = []
-    const takes = (call: WriteCall): void => {
+    const takes = (call: PendingWrite): void => {
       arrived.push(call.data)
       call.reply.refused(call.id, {
         code: 'RESOURCE_EXHAUSTED',
@@ -257,7 +257,7 @@ describe('a request that a follower passes on', () => {
   })
 
   it('is refused if its client has many unread answers, unless it writes', () => {
-    const refused = (call: Pick<WriteCall, 'id' | 'reply'>): void => refusesFor('b')(call as WriteCall)
+    const refused = (call: Pick<PendingWrite, 'id' | 'reply'>): void => refusesFor('b')(call as PendingWrite)
     const store = new Store({ write: refused, read: refused, readApplied: refused, hold: () => {} }, LIMITS)
     const asked: string[] = []
     const forwarder = new Forwarder({ others: new Map() }, AS_NODE)
@@ -286,10 +286,10 @@ describe('a request that a follower passes on', () => {
   })
 
   it('is not waited for once the transport has lost the leader, and the next one takes a new connection', async () => {
-    const silent: WriteCall[] = []
+    const silent: PendingWrite[] = []
     const peers = new Map<string, string>()
     const forwarder = new Forwarder({ others: peers }, AS_NODE)
-    const takes = (call: WriteCall): void => {
+    const takes = (call: PendingWrite): void => {
       if (silent.push(call) === 1) forwarder.lost('b')
       else
         call.reply.refused(call.id, {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Rights } from '../../src/kv/rights.ts'
-import type { Asking } from '../../src/rpc/message-stream.ts'
+import type { Caller } from '../../src/rpc/message-stream.ts'
 import { whole } from '../../src/rpc/message-framing.ts'
 import type { UnaryCall } from '../../src/rpc/unary-call.ts'
 import { Callers } from '../../src/services/callers.ts'
@@ -28,7 +28,7 @@ class Issuer {
   }
 
   /** Resolves to the token and its end, or to the words of the refusal. */
-  ask(asking: Asking, ttlSeconds = 0): Promise<{ token: string; expiresAtMs: number } | string> {
+  ask(asking: Caller, ttlSeconds = 0): Promise<{ token: string; expiresAtMs: number } | string> {
     return new Promise((resolve) => {
       const call: Partial<UnaryCall> = {
         ...asking,
@@ -41,7 +41,7 @@ class Issuer {
   }
 
   /** Resolves to the words of the refusal. */
-  async refusalOf(asking: Asking, ttlSeconds = 0): Promise<string> {
+  async refusalOf(asking: Caller, ttlSeconds = 0): Promise<string> {
     const answer = await this.ask(asking, ttlSeconds)
     return typeof answer === 'string' ? answer : assert.fail('there is a token')
   }

@@ -56,7 +56,7 @@ export class Archiving {
     this.#replayEnd = replica.view().lastIndex
     if (this.#setting === undefined) this.#file.remove()
     else this.#openJournal(await this.#file.read())
-    replica.applied.observer = (entry) => this.#applied(entry)
+    replica.events.applied.subscribe((entry) => this.#applied(entry))
     replica.onChange(() => this.#takeTurn())
     replica.compaction.archived = () => this.#archived
     replica.store.beforeCompaction = (revision) => {

@@ -8,7 +8,7 @@ export function clusterMethods({
   config,
   description,
   replica,
-  forwarder,
+  channels,
   readStatus,
   clock,
 }: ConsoleParts): Methods<'cluster'> {
@@ -17,7 +17,7 @@ export function clusterMethods({
     view: () => replica.view(),
     learners: () => description.members.configuration.learners,
     ask: (id, request, timeoutMs) =>
-      id === config.id ? readStatus(request) : forwarder.ask(statusMethod, request, id, timeoutMs),
+      id === config.id ? readStatus(request) : channels.ask(statusMethod, request, id, timeoutMs),
   })
   return {
     cluster({ sinceMs = Infinity }) {

@@ -21,11 +21,11 @@ const MOST_TURNS = 100
  * without a majority, when an operator needs it most.
  */
 export function browsingMethods({
-  ways,
+  router,
   replica,
   clock,
 }: ConsoleParts): Methods<'listKeys' | 'searchKeys' | 'readKey' | 'keyHistory' | 'keyChange' | 'leaseTimes'> {
-  const store = new ConsoleStore(ways, 'stale')
+  const store = new ConsoleStore(router, 'stale')
 
   function may({ user }: ConsoleCaller, what: 'read' | 'write', range: KeyRange): boolean {
     return replica.rights.refusalOf(user, { ...NOTHING, [what]: [range] }) === undefined

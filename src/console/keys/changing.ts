@@ -16,10 +16,10 @@ const PUT_OVERHEAD = 32
 
 /** Returns the methods that change keys. Each does so only if the keys are still as the user has seen them. */
 export function changingMethods({
-  ways,
+  router,
   config,
 }: ConsoleParts): Methods<'saveKey' | 'deleteKey' | 'countTree' | 'deleteTree' | 'copyTree'> {
-  const store = new ConsoleStore(ways, 'linearizable')
+  const store = new ConsoleStore(router, 'linearizable')
 
   function transact(caller: ConsoleCaller, conditions: Condition[], then: Step[]) {
     return store.write(caller, {

@@ -13,12 +13,13 @@ const FAREWELL_MS = 500
 
 /** Returns the methods of the page "Raft". */
 export function raftMethods(parts: ConsoleParts): Methods<'raft' | 'controlNode'> {
-  const { config, core, controlNode, forwarder, replica, clock } = parts
+  const { config, recorder, controlNode, channels, replica, clock } = parts
   const gatherer = new RaftGatherer({
     self: config.id,
     members: () => membersOf(parts),
-    ask: async (id) => (id === config.id ? core.report() : forwarder.ask(REPORT, undefined, id, REPORT_MS)),
-    now: core.now,
+    ask: async (id) =>
+      id === config.id ? recorder.report() : channels.ask(REPORT, undefined, id, REPORT_MS),
+    now: recorder.now,
   })
   const refusalOf = ({ isLoopback, user }: ConsoleCaller): Error | undefined => {
     // The nodes of a local cluster listen only on loopback, but a proxy may lead there.

@@ -1,8 +1,8 @@
 import type { Input, Output, RoleStatus } from '../../raft/boundary.ts'
 import type { Message } from '../../raft/messages.ts'
-import { type NodeView, RaftNode } from '../../raft/node.ts'
-import type { InitialState, RaftOptions } from '../../raft/state.ts'
+import type { NodeView, RaftNode } from '../../raft/node.ts'
 import { EntryKind, type LogEntry, type LogIndex } from '../../raft/types.ts'
+import type { ReplicaEvents } from '../../replica/events.ts'
 import { decodeCommand } from '../../wire/command.ts'
 import type { Operation } from '../../wire/types.ts'
 import { type ElectionEvent, type ServerState, SHOWN_ENTRIES, STAGES, type StageTimes } from './types.ts'
@@ -16,6 +16,8 @@ export const WATCHED_MS = 3000
 /** A larger command is not decoded just for its name, in bytes. */
 const LARGEST_DECODED = 16 * 1024
 
+type RecordedCore = Pick<RaftNode, 'newestEntries' | 'view'>
+
 /** A node's account of itself. All times are of its own clock. */
 export interface Report {
   readonly now: number
@@ -24,15 +26,18 @@ export interface Report {
 }
 
 /**
- * The core, with a record of what went in and came out. It decides nothing differently.
+ * Records what goes into the core and comes out of it, for the console.
  *
- * Elections are rare and over before anybody could look, so they are always recorded. Entries are many, so they are timed only
- * while reports are asked for. Otherwise a put costs a few comparisons here, and no reading of the clock.
+ * Elections are rare and over before anybody could look, so they are always recorded. Other steps are many, so it listens to them
+ * only while reports are asked for, or while an election may still turn out to be needless.
  */
-export class RecordingNode extends RaftNode {
+export class RaftRecorder {
   /** The clock of the record, in milliseconds since 1970. */
   readonly now: () => number
   readonly #id: string
+  readonly #core: RecordedCore
+  readonly #steps: ReplicaEvents['stepped']
+  #unsubscribe: (() => void) | undefined
   /** The oldest first. Repetitions are left out, or a node that campaigns alone would push out all the rest. */
   readonly #events = new Map<string, ElectionEvent>()
   /** The terms of this node's last requests. A refusal does not say which term it is about. */
@@ -42,15 +47,17 @@ export class RecordingNode extends RaftNode {
   #newestTerm = 0
   #watch: { until: number; reached: ServerState['reached'] } | undefined
 
-  constructor(options: RaftOptions, initial: InitialState, now: () => number) {
-    super(options, initial)
-    this.#id = options.id
+  constructor(core: RecordedCore, events: ReplicaEvents, now: () => number) {
+    const view = core.view()
+    this.#id = view.id
+    this.#core = core
+    this.#steps = events.stepped
     this.now = now
-    this.#status = this.view()
+    this.#status = view
+    events.election.subscribe((input, output) => this.#recordElection(input, output))
   }
 
-  override step(input: Input): Output {
-    const output = super.step(input)
+  #recordElection(input: Input, output: Output): void {
     const received = input.type === 'message' ? input.message : undefined
     if (received !== undefined) this.#recordMessage(received, undefined)
     else if (input.type === 'linkLost' && input.peer === this.#status.leader)
@@ -58,17 +65,37 @@ export class RecordingNode extends RaftNode {
     if (output.status !== undefined) this.#recordStatus(output.status)
     for (const message of output.messages) this.#recordMessage(message, received)
     for (const message of output.messagesAfterWrite) this.#recordMessage(message, received)
+    this.#updateSubscription()
+  }
+
+  readonly #stepped = (inputs: readonly Input[], output: Output): void => {
+    const received = inputs.flatMap((input) => (input.type === 'message' ? [input.message] : []))
+    const { term, transferring } = this.#status
+    const isLed = [...received, ...output.messages].some(
+      (sent) => sent.type === 'heartbeat' && sent.term === term,
+    )
+    if (isLed && term < this.#newestTerm && !transferring) this.#forgetAfter(term)
     this.#timeEntries(output)
-    return output
+    this.#updateSubscription()
+  }
+
+  #updateSubscription(): void {
+    if (this.#watch !== undefined || this.#newestTerm > this.#status.term)
+      this.#unsubscribe ??= this.#steps.subscribe(this.#stepped)
+    else {
+      this.#unsubscribe?.()
+      this.#unsubscribe = undefined
+    }
   }
 
   /** Returns the state and the events, and has entries timed for a while. */
   report(): Report {
     const now = this.now()
-    const view = this.view()
+    const view = this.#core.view()
     const reached = reachedIn(view)
     this.#watch = { until: now + WATCHED_MS, reached }
-    const entries = this.newestEntries(SHOWN_ENTRIES).map(({ index, term, entry }) => ({
+    this.#updateSubscription()
+    const entries = this.#core.newestEntries(SHOWN_ENTRIES).map(({ index, term, entry }) => ({
       index,
       term,
       kind: entry === undefined ? '' : kindOf(entry),
@@ -103,14 +130,6 @@ export class RecordingNode extends RaftNode {
           node: message.from,
           other: message.to,
         })
-      case 'heartbeat':
-        if (
-          message.term < this.#newestTerm &&
-          message.term === this.#status.term &&
-          !this.#status.transferring
-        )
-          this.#forgetAfter(message.term)
-        return
       default:
         return
     }
@@ -151,7 +170,7 @@ export class RecordingNode extends RaftNode {
       this.#watch = undefined
       return this.#times.clear()
     }
-    const reached = reachedIn(this.view())
+    const reached = reachedIn(this.#core.view())
     const hidden = reached.appended - SHOWN_ENTRIES
     // New entries replace those that had their indexes.
     const kept = (write?.entries[0]?.index ?? Infinity) - 1

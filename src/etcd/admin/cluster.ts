@@ -2,7 +2,7 @@ import { ADMINISTRATION } from '../../kv/rights.ts'
 import type { MemberAction, MemberChangeRequest, MemberStatus } from '../../wire/members.ts'
 import { errors } from '../errors.ts'
 import { memberIdOf, type EtcdNode } from '../node.ts'
-import type { Caller } from '../../services/routed-request.ts'
+import type { Caller } from '../../rpc/message-stream.ts'
 import type { Answer } from '../calls.ts'
 
 interface OfMember {
@@ -29,7 +29,7 @@ export function clusterAnswers(
 ): Readonly<Record<string, Answer>> {
   const { members: atLeader } = node.parts.atLeader
   const members = async (caller: Caller): Promise<readonly MemberStatus[]> =>
-    (await node.store.ask({ ...atLeader, isRead: true }, { changes: [], force: false }, caller)).members
+    (await node.store.ask({ ...atLeader, kind: 'read' }, { changes: [], force: false }, caller)).members
 
   async function change(
     change: Partial<MemberChangeRequest>,

@@ -2,7 +2,7 @@ import { DamagedDataError, DiskFullError, UnavailableError } from '../../errors.
 import { ADMINISTRATION } from '../../kv/rights.ts'
 import { status } from '../../rpc/status.ts'
 import { ANYTHING, MOST_BACKUPS, STALL_MS } from '../../services/backup-service.ts'
-import type { Caller } from '../../services/routed-request.ts'
+import type { Caller } from '../../rpc/message-stream.ts'
 import type { Send } from '../calls.ts'
 import { EtcdError, errors } from '../errors.ts'
 import type { Method } from '../messages.ts'

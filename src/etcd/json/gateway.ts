@@ -5,12 +5,11 @@ import { authorizationIn, needsLeader, traceIn } from '../../rpc/caller-headers.
 import type { CallStatus } from '../../rpc/trailers.ts'
 import { type Outgoing, whole } from '../../rpc/message-framing.ts'
 import type { UnaryCall } from '../../rpc/unary-call.ts'
-import type { Caller } from '../../services/routed-request.ts'
 import { ETCD_CLUSTER_VERSION, ETCD_VERSION } from '../admin/maintenance.ts'
 import { type Method, methodsOf } from '../messages.ts'
 import type { EtcdServices } from '../services.ts'
 import { JsonCodec, JsonError } from './codec.ts'
-import type { IncomingListener } from '../../rpc/message-stream.ts'
+import type { Caller, IncomingListener } from '../../rpc/message-stream.ts'
 import type { EtcdStream } from '../calls.ts'
 
 /** A request body of this size is read whatever the settings, in bytes. */

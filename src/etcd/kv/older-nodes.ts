@@ -1,7 +1,7 @@
 import { stepResultsOf } from '../../wire/transaction.ts'
 import type { KeyEntry, Transaction } from '../../wire/types.ts'
 import { DEFAULT_ANSWER_BYTES } from '../../wire/unary/writes.ts'
-import type { Caller } from '../../services/routed-request.ts'
+import type { Caller } from '../../rpc/message-stream.ts'
 import { errors } from '../errors.ts'
 import type { RangeRequest, RequestOp, TxnRequest } from '../messages.ts'
 import type { EtcdNode } from '../node.ts'

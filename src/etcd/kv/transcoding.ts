@@ -1,6 +1,9 @@
 import type { UnaryHandler } from '../../rpc/unary-call.ts'
+import { KV_METHODS } from '../../services/kv-methods.ts'
 import { Reader, Writer } from '../../wire/protobuf.ts'
 import { EncodedEntries, type ReadAnswer } from '../../wire/reads.ts'
+import type { CommandResult } from '../../wire/types.ts'
+import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
 import { statusOf } from '../calls.ts'
 import { writeKeyValue } from '../messages.ts'
 import type { EtcdNode } from '../node.ts'
@@ -16,18 +19,17 @@ export function plainGets(node: EtcdNode, slow: UnaryHandler): UnaryHandler {
   return (call) => {
     const keys = plainFields(call.request, 1)
     if (keys === undefined || call.request.length > node.parts.maxRequestBytes) return slow(call)
-    node.store.beginRead({ keys, consistency: 'linearizable', revision: 0 }, call, {
-      answered({ revision, entries: [entry] }) {
-        const writer = new Writer((entry?.value.length ?? 0) + 256)
-        node.writeHeader(writer, revision)
-        if (entry !== undefined) {
-          writeKeyValue(writer, 2, entry)
-          writer.uint(4, 1)
-        }
-        call.answer(writer.finish())
-      },
-      failed: (error) => call.fail(statusOf(error)),
-    })
+    const respond = ({ revision, entries: [entry] }: ReadAnswer): void => {
+      const writer = new Writer((entry?.value.length ?? 0) + 256)
+      node.writeHeader(writer, revision)
+      if (entry !== undefined) {
+        writeKeyValue(writer, 2, entry)
+        writer.uint(4, 1)
+      }
+      call.answer(writer.finish())
+    }
+    const read = { keys, consistency: 'linearizable', revision: 0 } as const
+    node.store.submit(KV_METHODS.Get, read, call, respond, (error) => call.fail(statusOf(error)))
   }
 }
 
@@ -37,14 +39,13 @@ export function plainPuts(node: EtcdNode, slow: UnaryHandler): UnaryHandler {
     const fields = plainFields(call.request, 2)
     if (fields === undefined || call.request.length > node.parts.maxRequestBytes) return slow(call)
     const [key, value] = fields as [Uint8Array, Uint8Array]
-    node.store.beginWrite({ type: 'put', key, value }, call, {
-      answered({ revision }) {
-        const writer = new Writer(48)
-        node.writeHeader(writer, revision)
-        call.answer(writer.finish())
-      },
-      failed: (error) => call.fail(statusOf(error)),
-    })
+    const respond = ({ revision }: CommandResult): void => {
+      const writer = new Writer(48)
+      node.writeHeader(writer, revision)
+      call.answer(writer.finish())
+    }
+    const command = commandOf(NO_SESSION, { type: 'put', key, value })
+    node.store.submit(KV_METHODS.Put, command, call, respond, (error) => call.fail(statusOf(error)))
   }
 }
 

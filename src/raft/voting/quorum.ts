@@ -17,7 +17,14 @@ export function reachedByMajority(
   reached: (voter: NodeId) => number | undefined,
 ): number {
   if (voters.length === 0) return Infinity
-  const values = voters.map((voter) => reached(voter) ?? 0).sort((a, b) => b - a)
+  // An insertion sort, highest first: there are few voters, and this runs for every acknowledgment.
+  const values: number[] = []
+  for (const voter of voters) {
+    const value = reached(voter) ?? 0
+    let at = values.length
+    for (; at > 0 && values[at - 1]! < value; at--) values[at] = values[at - 1]!
+    values[at] = value
+  }
   return values[majorityOf(voters.length) - 1]!
 }
 
@@ -49,10 +56,9 @@ export class Quorum {
 
   /** The highest index (or read context) that both majorities have reached. */
   reached(by: (voter: NodeId) => LogIndex | undefined): LogIndex {
-    return Math.min(
-      reachedByMajority(this.configuration.voters, by),
-      reachedByMajority(this.configuration.outgoing, by),
-    )
+    const { voters, outgoing } = this.configuration
+    const reached = reachedByMajority(voters, by)
+    return outgoing.length === 0 ? reached : Math.min(reached, reachedByMajority(outgoing, by))
   }
 
   vote(votes: ReadonlyMap<NodeId, boolean>): VoteResult {

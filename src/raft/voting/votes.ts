@@ -1,6 +1,6 @@
 import type { Configuration } from '../configuration.ts'
 import { majorityOf } from './quorum.ts'
-import { EntryKind, type NodeId, type Proposal } from '../types.ts'
+import { EntryKind, type LogIndex, type NodeId, type Proposal } from '../types.ts'
 
 /**
  * Writes that a node has promised to keep, although they are not in its log. Votes bring them to the next leader, whose first
@@ -9,6 +9,8 @@ import { EntryKind, type NodeId, type Proposal } from '../types.ts'
 export interface HeldWrites {
   /** Returns those of this node. */
   held(): readonly Uint8Array[]
+  /** At a leader, the newest entry that a client may count as done before it is committed; 0 if there is none. */
+  newestPromised(): LogIndex
   /** Makes the first entry of this node's term, from what exactly a majority of `voters` held when they voted for it. */
   firstEntry(held: readonly (readonly Uint8Array[])[], voters: number): Proposal
 }

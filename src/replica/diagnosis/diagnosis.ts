@@ -1,58 +1,133 @@
 import type { Input, Output } from '../../raft/boundary.ts'
 import type { Message } from '../../raft/messages.ts'
 import type { LogIndex, NodeId } from '../../raft/types.ts'
-import { RequestTimeline, type TimelineParts } from './request-timeline.ts'
-import { rounded } from './slow-log.ts'
+import type { ReplicaEvents } from '../events.ts'
+import { rounded, type SlowLog } from './slow-log.ts'
 
-export interface DiagnosisParts extends TimelineParts {
-  /** The processor time that the process has used, in milliseconds. */
+export interface DiagnosisParts {
+  readonly id: NodeId
+  readonly core: { readonly commitIndex: LogIndex }
+  readonly events: ReplicaEvents
+  readonly log: SlowLog
+  /** True if requests are traced. */
+  readonly isTracing?: boolean
+  /** The CPU time that the process has used, in milliseconds. */
   readonly cpuMs: () => number
 }
 
-/** Watches a driver and logs where its time goes. It changes nothing and sets no timers, so a node acts the same without it. */
+const UNLOGGED: ReadonlySet<Message['type']> = new Set([
+  'append',
+  'heartbeat',
+  'heartbeatReply',
+  'readIndex',
+  'readIndexReply',
+])
+
+/** The times of entries that a leader has proposed together. All their requests waited for the same things. */
+export interface Batch {
+  readonly first: LogIndex
+  readonly last: LogIndex
+  readonly writeId: number
+  readonly proposedAt: number
+  committedAt: number | undefined
+  /** When each node had the first of the entries on its disk, if that was before their commit. */
+  readonly storedAt: Map<NodeId, number>
+}
+
+/**
+ * Watches a driver and logs where its time goes. It changes nothing and sets no timers, so a node acts the same without it. It
+ * listens only while there is a slow log, debug logging or tracing.
+ */
 export class Diagnosis {
-  readonly requests: RequestTimeline
   readonly #parts: DiagnosisParts
   /** For each follower, the one append that is being timed. */
   readonly #rounds = new Map<NodeId, { readonly upTo: LogIndex; readonly sentAt: number }>()
-  #cpuMs: number
+  /** The batches that are not applied yet, in the order of the log. */
+  readonly #batches: Batch[] = []
+  #subscriptions: (() => void)[] = []
+  #cpuMs = 0
 
   constructor(parts: DiagnosisParts) {
     this.#parts = parts
-    this.requests = new RequestTimeline(parts)
-    this.#cpuMs = parts.cpuMs()
+    // The log level may change at any time.
+    parts.events.ticked.subscribe(() => this.#subscribe())
+    this.#subscribe()
   }
 
-  /** The core has taken a step. */
-  stepped(input: Input, output: Output, commitIndex: LogIndex): void {
-    const { clock, log } = this.#parts
-    this.requests.stepped(input, output, commitIndex)
-    if (output.status !== undefined) this.#rounds.clear()
-    if (input.type === 'message') this.#received(input.message)
-    else if (input.type === 'compact') log.debug('cutting the log', { upTo: input.upTo })
-    else if (input.type === 'fetched')
-      log.debug('read entries from disk', { from: input.fetch.from, entries: input.entries.length })
-    for (const message of output.messages) {
-      if (message.type !== 'append' || message.entries.length === 0 || this.#rounds.has(message.to)) continue
-      this.#rounds.set(message.to, {
-        upTo: message.prevLogIndex + message.entries.length,
-        sentAt: clock.now(),
+  /** The batch with this entry, until it has been applied. */
+  batchOf(index: LogIndex): Batch | undefined {
+    return this.#batches.find(({ first, last }) => first <= index && index <= last)
+  }
+
+  #subscribe(): void {
+    const { cpuMs, events, isTracing, log } = this.#parts
+    const isNeeded = log.limitMs < Infinity || isTracing === true || log.isDebug
+    if (isNeeded === this.#subscriptions.length > 0) return
+    for (const unsubscribe of this.#subscriptions.splice(0)) unsubscribe()
+    this.#batches.length = 0
+    this.#rounds.clear()
+    if (!isNeeded) return
+    this.#cpuMs = cpuMs()
+    this.#subscriptions = [
+      events.stepped.subscribe((inputs, output, now) => this.#stepped(inputs, output, now)),
+      events.synced.subscribe((ms) => this.#synced(ms)),
+      events.ticked.subscribe((lateMs) => this.#ticked(lateMs)),
+    ]
+  }
+
+  #stepped(inputs: readonly Input[], { messages, proposed, status, write }: Output, now: number): void {
+    const { core, id, log } = this.#parts
+    const batches = this.#batches
+    if (status !== undefined) this.#rounds.clear()
+    for (const input of inputs) {
+      if (input.type === 'message') this.#received(input.message, now)
+      else if (input.type === 'persisted') this.#stored(id, 'writeId', input.writeId, now)
+      else if (input.type === 'applied')
+        while (batches.length > 0 && batches[0]!.last <= input.upTo) batches.shift()
+      else if (input.type === 'compact') log.debug('cutting the log', { upTo: input.upTo })
+      else if (input.type === 'fetched')
+        log.debug('read entries from disk', { from: input.fetch.from, entries: input.entries.length })
+    }
+    for (const batch of batches) {
+      if (batch.first > core.commitIndex) break
+      batch.committedAt ??= now
+    }
+    if (proposed !== undefined) {
+      const { first, count } = proposed
+      // Those of an earlier term may have been replaced.
+      while (batches.length > 0 && batches.at(-1)!.last >= first) batches.pop()
+      const last = first + count - 1
+      batches.push({
+        first,
+        last,
+        writeId: write!.id,
+        proposedAt: now,
+        committedAt: undefined,
+        storedAt: new Map(),
       })
+    }
+    for (const message of messages) {
+      if (message.type !== 'append' || message.entries.length === 0 || this.#rounds.has(message.to)) continue
+      this.#rounds.set(message.to, { upTo: message.prevLogIndex + message.entries.length, sentAt: now })
     }
   }
 
-  /** A synced write of the log has taken this long. */
-  logWritten(ms: number): void {
+  /** A node has the batches on its disk whose `field` is at most `upTo`. */
+  #stored(node: NodeId, field: 'first' | 'writeId', upTo: number, now: number): void {
+    for (const batch of this.#batches) {
+      if (batch[field] > upTo) break
+      if (batch.committedAt === undefined && !batch.storedAt.has(node)) batch.storedAt.set(node, now)
+    }
+  }
+
+  #synced(ms: number): void {
     const { log } = this.#parts
     if (ms > log.limitMs) log.slow('disk write', ms, 'the disk to sync the log')
     else log.debug('synced the log', { ms: rounded(ms) })
   }
 
-  /**
-   * The driver counts time, this long after its timer was due; negative if before. The processor time since it last did tells a busy
-   * process from one that did not run.
-   */
-  woke(lateMs: number): void {
+  /** The CPU time since the last tick tells a busy process from one that did not run. */
+  #ticked(lateMs: number): void {
     const { cpuMs, log } = this.#parts
     const before = this.#cpuMs
     this.#cpuMs = cpuMs()
@@ -63,20 +138,21 @@ export class Diagnosis {
     log.slow('pause', lateMs, cause, { cpuMs: rounded(usedMs) })
   }
 
-  #received(message: Message): void {
-    const { clock, log } = this.#parts
+  #received(message: Message, now: number): void {
+    const { log } = this.#parts
     const { from: peer, term, type } = message
-    if (type === 'append' || type === 'heartbeat' || type === 'heartbeatReply') return
+    if (UNLOGGED.has(type)) return
     if (type !== 'appendReply') {
       const granted = 'granted' in message ? message.granted : undefined
       log.debug('received a message of an election', { type, peer, term, granted })
     } else if (!message.success) {
       log.debug('a follower rejected entries', { peer, term, conflictIndex: message.conflictIndex })
     } else {
+      this.#stored(peer, 'first', message.matchIndex, now)
       const round = this.#rounds.get(peer)
       if (round === undefined || message.matchIndex < round.upTo) return
       this.#rounds.delete(peer)
-      const ms = clock.now() - round.sentAt
+      const ms = now - round.sentAt
       if (ms > log.limitMs)
         log.slow('round', ms, `the network and the disk of ${peer}`, { peer, index: round.upTo })
     }

@@ -11,7 +11,8 @@ import { EntryKind, type LogEntry, type LogIndex, type NodeId } from '../../raft
 import type { HeldChanges, HeldRecord, Holding } from '../../wire/fast-writes.ts'
 import { rangeOf } from '../../kv/rights.ts'
 import { keyString } from '../../wire/transaction.ts'
-import type { ReadCall, Reply, WriteCall } from '../calls.ts'
+import type { ReadRequest } from '../../wire/reads.ts'
+import type { PendingWrite } from '../pending.ts'
 import type { StateInForce } from '../state/state-in-force.ts'
 
 export interface FastWriteParts {
@@ -36,9 +37,11 @@ export interface FastWriteCounts {
   readonly pending: number
 }
 
+/** Learns how a follower holds a fast write; undefined if it does not. */
+export type HoldListener = (holding: Holding | undefined) => void
+
 interface Waiting {
-  readonly id: number
-  readonly reply: Reply
+  readonly done: HoldListener
   readonly holding: Holding
 }
 
@@ -49,7 +52,7 @@ interface Waiting {
 export class FastWrites implements CoreHeldWrites {
   readonly #parts: FastWriteParts
   readonly #followed: HeldWrites
-  readonly #led = new PlacedWrites<WriteCall>()
+  readonly #led = new PlacedWrites<PendingWrite>()
   #configurations: readonly PlacedConfiguration[] = []
   #status: RoleStatus | undefined
   /** What this node says to the client of each write that it holds now. */
@@ -73,6 +76,10 @@ export class FastWrites implements CoreHeldWrites {
 
   held(): readonly Uint8Array[] {
     return this.#followed.commands()
+  }
+
+  newestPromised(): LogIndex {
+    return this.#led.newest
   }
 
   readonly firstEntry = firstEntry
@@ -101,15 +108,15 @@ export class FastWrites implements CoreHeldWrites {
 
   // ---- as a follower ----
 
-  /** Holds a write for the leader. `reply` hears of it once it is on disk, or at once that it is not held. */
-  hold(write: FastWrite, id: number, reply: Reply): void {
+  /** Holds a write for the leader. `done` is called once it is on disk, or at once if it is not held. */
+  hold(write: FastWrite, user: string | undefined, done: HoldListener): void {
     const isFollower = this.#status?.role === 'follower'
-    const holding = isFollower && this.#mayWrite(reply.user, write) ? this.#currentHolding() : undefined
+    const holding = isFollower && this.#mayWrite(user, write) ? this.#currentHolding() : undefined
     if (holding !== undefined && this.#followed.take(write, holding.term, this.#parts.clock.now()))
-      this.#waiting.push({ id, reply, holding })
+      this.#waiting.push({ done, holding })
     else {
       this.#refused++
-      reply.notHeld?.(id)
+      done(undefined)
     }
   }
 
@@ -130,7 +137,7 @@ export class FastWrites implements CoreHeldWrites {
     const writing = this.#writing
     this.#writing = []
     this.#held += writing.length
-    for (const { id, reply, holding } of writing) reply.held?.(id, holding)
+    for (const { done, holding } of writing) done(holding)
   }
 
   /** Held writes that the leader has not appended in time. They go to it with the next heartbeat reply. */
@@ -142,11 +149,12 @@ export class FastWrites implements CoreHeldWrites {
 
   // ---- as the leader ----
 
-  /** These calls are in the log, from `first` on. */
-  placed(calls: readonly WriteCall[], first: LogIndex): void {
-    for (const [i, call] of calls.entries()) {
-      if (call.fast !== undefined) this.#led.placed(first + i, call.fast, call)
-      else if (call.kind !== EntryKind.Command || call.changesRights) this.#led.changesRules(first + i)
+  /** These writes are in the log, from `first` on. */
+  placed(writes: readonly PendingWrite[], first: LogIndex): void {
+    for (let i = 0; i < writes.length; i++) {
+      const write = writes[i]!
+      if (write.fast !== undefined) this.#led.placed(first + i, write.fast, write)
+      else if (write.kind !== EntryKind.Command || write.changesRights) this.#led.changesRules(first + i)
     }
   }
 
@@ -158,21 +166,20 @@ export class FastWrites implements CoreHeldWrites {
     this.#led.written(
       raft.view().persistedIndex,
       machine.applied.index,
-      ({ fast, reply }) =>
+      ({ fast, request }) =>
         holding !== undefined &&
-        machine.isSafeSession(fast!.session, reply.user) &&
-        this.#mayWrite(reply.user, fast!),
-      ({ id, reply }) => {
+        machine.isSafeSession(fast!.session, request?.user) &&
+        this.#mayWrite(request?.user, fast!),
+      ({ request }) => {
         this.#held++
-        reply.held?.(id, holding!)
+        request?.held?.(holding!)
       },
     )
   }
 
   /** The last entry that must be applied before this read is served; 0 if it need not wait. */
-  entryBefore(call: ReadCall): LogIndex {
-    if (this.#led.size === 0 || call.revision !== 0) return 0
-    const { keys, range, leases } = call
+  entryBefore({ keys, range, leases, revision }: ReadRequest): LogIndex {
+    if (this.#led.size === 0 || revision !== 0) return 0
     // A write may have given a key to a lease, or taken it away.
     if (leases?.keys) return this.#led.newestIn('', undefined)
     if (range !== undefined)

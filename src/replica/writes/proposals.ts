@@ -2,7 +2,7 @@ import { assert } from '../../raft/assert.ts'
 import { EntryKind, type LogEntry, type LogIndex } from '../../raft/types.ts'
 import type { ApplyResult } from '../../kv/types.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
-import { NOBODY, OWN_SESSION, type WriteCall } from '../calls.ts'
+import { OWN_SESSION, type PendingWrite } from '../pending.ts'
 
 /**
  * The most bytes of one batch, without the oldest write. A disk takes hardly longer for this much than for a few bytes.
@@ -17,17 +17,15 @@ const BATCH_BYTES = 1024 * 1024
 const UNCOMMITTED_BYTES = 4 * BATCH_BYTES
 
 /** Stands for an entry between two batches. The core appends configurations by itself, and nobody waits for them here. */
-const CONFIGURATION: WriteCall = Object.freeze({
-  id: 0,
-  reply: NOBODY,
+const CONFIGURATION: PendingWrite = Object.freeze({
   kind: EntryKind.Configuration,
   data: new Uint8Array(0),
 })
 
 export interface ProposalLimits {
-  /** The most calls that may wait, for their turn or for their commit. */
+  /** The most writes that may wait, for their turn or for their commit. */
   readonly maxWaitingProposals: number
-  /** The most bytes that these calls may have. */
+  /** The most bytes that these writes may have. */
   readonly maxWaitingBytes: number
 }
 
@@ -37,11 +35,11 @@ export interface ProposalLimits {
  */
 export class Proposals {
   readonly #limits: ProposalLimits
-  #queued: WriteCall[] = []
+  #queued: PendingWrite[] = []
   /** The writes that `next` returned, until `placed` is called. */
-  #batch: WriteCall[] = []
-  /** The call at `#head` waits for the entry at `#headIndex`, the next one for the next entry, and so on. */
-  #inLog: WriteCall[] = []
+  #batch: PendingWrite[] = []
+  /** The write at `#head` waits for the entry at `#headIndex`, the next one for the next entry, and so on. */
+  #inLog: PendingWrite[] = []
   #head = 0
   #headIndex: LogIndex = 0
   #queuedBytes = 0
@@ -57,7 +55,7 @@ export class Proposals {
   }
 
   /** Returns the writes to propose now, in order. The caller must then call `placed`. */
-  next(): readonly WriteCall[] {
+  next(): readonly PendingWrite[] {
     if (this.#queuedBytes <= BATCH_BYTES) {
       this.#batch = this.#queued
       this.#queued = []
@@ -73,23 +71,28 @@ export class Proposals {
     return this.#queued.length + this.#batch.length + this.#inLog.length - this.#head
   }
 
-  /** True if a limit is reached. Without limits the queue could grow until no call is answered in time. */
+  /** True if a limit is reached. Without limits the queue could grow until no write is answered in time. */
   get full(): boolean {
     const { maxWaitingProposals, maxWaitingBytes } = this.#limits
     return this.waiting >= maxWaitingProposals || this.#queuedBytes + this.#bytesInLog >= maxWaitingBytes
   }
 
-  add(call: WriteCall): void {
-    this.#queued.push(call)
-    this.#queuedBytes += call.data.length
+  add(write: PendingWrite): void {
+    this.#queued.push(write)
+    this.#queuedBytes += write.data.length
   }
 
-  /** The writes that `next` returned are now in the log, from index `first` on. */
-  placed(first: LogIndex): void {
+  /** The writes that `next` returned are now in the log, from index `first` on. Returns them. */
+  placed(first: LogIndex): readonly PendingWrite[] {
     const batch = this.#batch
     this.#batch = []
     let bytes = 0
-    for (const { data } of batch) bytes += data.length
+    let index = first
+    for (const { data, request } of batch) {
+      bytes += data.length
+      if (request !== undefined) request.index = index
+      index++
+    }
     this.#queuedBytes -= bytes
     this.#bytesInLog += bytes
     if (this.#head === this.#inLog.length) {
@@ -100,21 +103,22 @@ export class Proposals {
       let next = this.#headIndex + this.#inLog.length - this.#head
       assert(first >= next, `entry ${next} is already proposed`)
       for (; next < first; next++) this.#inLog.push(CONFIGURATION)
-      for (const call of batch) this.#inLog.push(call)
+      for (const write of batch) this.#inLog.push(write)
     }
+    return batch
   }
 
-  /** An entry was applied. Answers the call that proposed it, if that call waits here. */
+  /** An entry was applied. Answers the write that proposed it, if that write waits here. */
   applied(entry: LogEntry, result: ApplyResult): void {
     if (this.#head === this.#inLog.length || entry.index < this.#headIndex) return
-    assert(entry.index === this.#headIndex, `entry ${this.#headIndex} was passed over`)
-    const call = this.#inLog[this.#head]!
+    if (entry.index !== this.#headIndex) assert(false, `entry ${this.#headIndex} was passed over`)
+    const write = this.#inLog[this.#head]!
     this.#head++
     this.#headIndex++
-    this.#bytesInLog -= call.data.length
+    this.#bytesInLog -= write.data.length
     // A refusal says that this entry did nothing. An earlier entry of the same write may have been executed.
-    if ('code' in result) call.reply.refused(call.id, result)
-    else call.reply.written(call.id, result)
+    if ('code' in result) write.request?.fail(result)
+    else write.request?.succeed(result)
     this.#forgetAnswered()
   }
 
@@ -133,12 +137,12 @@ export class Proposals {
     this.#inLog = []
     this.#head = 0
     this.#bytesInLog = 0
-    for (const { id, reply } of inLog) reply.refused(id, unknown)
+    for (const { request } of inLog) request?.fail(unknown)
     const own = this.#queued.filter(({ session }) => session === OWN_SESSION)
     this.#queued = this.#queued.filter(({ session }) => session !== OWN_SESSION)
-    for (const { data, id, reply } of own) {
+    for (const { data, request } of own) {
       this.#queuedBytes -= data.length
-      reply.refused(id, unknown)
+      request?.fail(unknown)
     }
   }
 
@@ -148,7 +152,7 @@ export class Proposals {
     this.#batch = []
     this.#queued = []
     this.#queuedBytes = 0
-    for (const { id, reply } of queued) reply.refused(id, notExecuted)
+    for (const { request } of queued) request?.fail(notExecuted)
   }
 
   #forgetAnswered(): void {
@@ -164,8 +168,8 @@ export class Proposals {
 
 /** The waiting writes, split in two. Both parts are in order of arrival. */
 export interface Split {
-  readonly batch: WriteCall[]
-  readonly rest: WriteCall[]
+  readonly batch: PendingWrite[]
+  readonly rest: PendingWrite[]
 }
 
 /**
@@ -178,7 +182,7 @@ export interface Split {
  * @param waiting at least one write, in order of arrival
  * @param maxBytes the most bytes of the batch, without the oldest write
  */
-export function fairBatch(waiting: readonly WriteCall[], maxBytes: number): Split {
+export function fairBatch(waiting: readonly PendingWrite[], maxBytes: number): Split {
   const classes = waitingClasses(waiting)
   const bytesOfClass = new Float64Array(33)
   for (let i = 1; i < waiting.length; i++) bytesOfClass[classes[i]!]! += waiting[i]!.data.length
@@ -186,18 +190,18 @@ export function fairBatch(waiting: readonly WriteCall[], maxBytes: number): Spli
   let room = maxBytes
   let last = 0
   while (last < 32 && bytesOfClass[last]! <= room) room -= bytesOfClass[last++]!
-  const batch: WriteCall[] = []
-  const rest: WriteCall[] = []
-  for (const [i, call] of waiting.entries()) {
-    if (i > 0 && classes[i] === last) room -= call.data.length
+  const batch: PendingWrite[] = []
+  const rest: PendingWrite[] = []
+  for (const [i, write] of waiting.entries()) {
+    if (i > 0 && classes[i] === last) room -= write.data.length
     const goes = i === 0 || classes[i]! < last || (classes[i] === last && room >= 0)
-    ;(goes ? batch : rest).push(call)
+    ;(goes ? batch : rest).push(write)
   }
   return { batch, rest }
 }
 
 /** The class of each write: the bit length of the session's waiting bytes, up to and including this write. */
-function waitingClasses(waiting: readonly WriteCall[]): Uint8Array {
+function waitingClasses(waiting: readonly PendingWrite[]): Uint8Array {
   const bytesOfSession = new Map<number, number>()
   return Uint8Array.from(waiting, ({ session, data }) => {
     const bytes = data.length + (session === undefined ? 0 : (bytesOfSession.get(session) ?? 0))

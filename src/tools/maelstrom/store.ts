@@ -1,4 +1,3 @@
-import type { Reply as StoreReply } from '../../replica/calls.ts'
 import type { Store } from '../../replica/store.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import type { ReadRequest } from '../../wire/reads.ts'
@@ -35,9 +34,10 @@ export function read(
   reply: Reply,
   found: (entries: readonly (KeyEntry | undefined)[]) => void,
 ): void {
-  store.read({ keys, consistency, revision: 0 }, 0, {
-    ...storeReply(reply),
-    found: (_id, _revision, entries) => found([...entries]),
+  store.read({
+    body: { keys, consistency, revision: 0 },
+    succeed: ({ entries }) => found([...entries]),
+    fail: (detail) => reply.fail(detail),
   })
 }
 
@@ -49,18 +49,7 @@ export function write(
   written: (result: CommandResult) => void,
 ): void {
   const command = { session: 0, sequence: 0, firstUnacked: 0, operation }
-  store.write(command, 0, { ...storeReply(reply), written: (_id, result) => written(result) })
-}
-
-/** Takes the store's answer to one request. */
-function storeReply(reply: Reply): StoreReply {
-  return {
-    user: undefined,
-    congested: false,
-    written() {},
-    found() {},
-    refused: (_id, detail) => reply.fail(detail),
-  }
+  store.write(command, { succeed: written, fail: (detail) => reply.fail(detail) })
 }
 
 /** The bytes that stand for a value. Throws a MalformedRequest, in which `name` is the value's name. */

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { MaelstromError, type Body } from '../../../src/tools/maelstrom/protocol.ts'
 import { Router } from '../../../src/tools/maelstrom/router.ts'
 import type { RoleStatus } from '../../../src/raft/boundary.ts'
-import type { WriteCall } from '../../../src/replica/calls.ts'
+import type { PendingWrite } from '../../../src/replica/pending.ts'
 import { Store } from '../../../src/replica/store.ts'
 import type { ErrorDetail } from '../../../src/wire/error-detail.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
@@ -24,7 +24,7 @@ class Stage {
   readonly clock = new ManualClock()
   readonly sent: [to: string, body: Body][] = []
   readonly answers: Body[] = []
-  readonly writes: WriteCall[] = []
+  readonly writes: PendingWrite[] = []
   readonly router: Router
   #status: RoleStatus = { role: 'follower', term: 1, leader: undefined }
 

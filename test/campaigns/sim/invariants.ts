@@ -112,19 +112,26 @@ export class Invariants {
   }
 
   /** The core took a step. */
-  stepped(id: NodeId, input: Input, output: Output, view: NodeView): void {
+  stepped(id: NodeId, inputs: readonly Input[], output: Output, view: NodeView): void {
     this.steps++
     const node = this.shadows.get(id)!
     const reset = output.write?.reset
     if (reset !== undefined) this.#reset(node, reset)
-    if (input.type === 'compact' && input.upTo.index > node.checkpointIndex) {
-      this.#fail(
-        'compaction',
-        `${id} cuts its log at ${input.upTo.index}, its checkpoint is ${node.checkpointIndex}`,
+    for (const input of inputs) {
+      if (input.type === 'compact' && input.upTo.index > node.checkpointIndex) {
+        this.#fail(
+          'compaction',
+          `${id} cuts its log at ${input.upTo.index}, its checkpoint is ${node.checkpointIndex}`,
+        )
+      }
+      if (
+        view.role === 'leader' &&
+        input.type === 'readIndex' &&
+        input.now !== undefined &&
+        output.reads.includes(input.id)
       )
+        this.#readUnderLease(id, view.term)
     }
-    if (input.type === 'readIndex' && input.now !== undefined && output.reads.includes(input.id))
-      this.#readUnderLease(id, view.term)
     const entries = output.write?.entries
     if (entries !== undefined && entries.length > 0) this.#written(node, entries, view)
     if (view.lastIndex !== node.log.length - 1) {

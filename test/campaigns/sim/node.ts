@@ -11,10 +11,15 @@ import { Replica } from '../../../src/replica/replica.ts'
 import type { IncomingStream } from '../../../src/rpc/message-stream.ts'
 import { StreamTransport } from '../../../src/transport/stream-transport.ts'
 import { ExchangeService } from '../../../src/services/exchange-service.ts'
+import { SlowLog } from '../../../src/replica/diagnosis/slow-log.ts'
+import { RequestObserver } from '../../../src/services/observer.ts'
+import { PeerChannels } from '../../../src/services/peer-channels.ts'
+import { Router } from '../../../src/services/router.ts'
 import { watchHandler } from '../../../src/services/watch-service.ts'
 import { configurationIn } from '../../../src/wire/configuration.ts'
 import { exchangeMethod, watchMethod } from '../../../src/wire/services.ts'
 import { clientAddress, peerAddress } from './engine/addresses.ts'
+import { simulatedChannel } from './engine/channel.ts'
 import { Dice } from './engine/dice.ts'
 import { SimulatedDisk, soundDisk, type Change, type DiskImage } from './engine/disk.ts'
 import { CLIENT_PATIENCE_MS, type Network } from './engine/network.ts'
@@ -23,7 +28,7 @@ import type { Invariants } from './invariants.ts'
 import { clockRateOf, type Plan } from './plan.ts'
 import type { Stage } from './stage.ts'
 import type { StoredStates } from './stored.ts'
-import { WatchedCore, WatchedMachine, WatchedTransport } from './watched.ts'
+import { WatchedMachine, WatchedTransport } from './watched.ts'
 
 /** The logger of simulated processes. */
 export const SILENT = pino({ level: 'silent' })
@@ -251,24 +256,21 @@ export class SimulatedNode {
       tuning: plan.tuning,
     })
     if (!this.onOlderCopy) invariants?.started(this.id, loaded.recovered, loaded.machine.applied.index)
+    const dial = this.#world.network.dialer(process, CLIENT_PATIENCE_MS)
+    const channels = new PeerChannels(loaded.members, (address) => simulatedChannel(dial, address))
     const replica = this.#assemble(process, loaded)
     await this.equip?.(replica, process)
     if (!process.alive) return
     this.#replica = replica
     await replica.start(peerAddress(this.id))
     const { network } = this.#world
-    const dial = network.dialer(process, CLIENT_PATIENCE_MS)
-    const service = new ExchangeService({
-      id: this.id,
-      store: replica.store,
-      applied: replica.applied,
-      clock: process.clock,
-      leader: () => replica.leaderHint(),
-      members: () => replica.memberChanges.clientAddresses(),
-      cluster: () => replica.cluster,
-      callers: { userOf: () => this.#user, hasToken: () => false },
-      dialLeader: (leader, _client, listener) => dial(peerAddress(leader), exchangeMethod.path, listener),
-    })
+    const { id } = this
+    const { clock } = process
+    const callers = { userOf: () => this.#user, hasToken: () => false }
+    const log = new SlowLog(SILENT, clock, 0)
+    const observer = new RequestObserver({ id, clock, log, diagnosis: { batchOf: () => undefined } })
+    const router = new Router({ replica, callers, channels, observer, clock })
+    const service = new ExchangeService({ id, replica, router, callers, channels, clock })
     replica.onChange(() => process.alive && service.clusterChanged())
     const watches = watchHandler({
       watches: replica.watches,
@@ -289,7 +291,7 @@ export class SimulatedNode {
       [watchMethod.path, watches],
     ])
     network.listen(clientAddress(this.id), process, forClients)
-    network.listen(peerAddress(this.id), process, new Map([[exchangeMethod.path, service.handleForwarded]]))
+    network.listen(peerAddress(this.id), process, new Map([[exchangeMethod.path, service.handleRelayed]]))
     const reason = await replica.stopped
     service.close()
     replica.watches.close()
@@ -328,7 +330,7 @@ export class SimulatedNode {
       if (process.alive) invariants?.installed(id, machine.applied, machine.stateHash())
       return watch(machine)
     }
-    return new Replica(
+    const replica = new Replica(
       this.#config,
       { ...loaded, machine: watch(loaded.machine), restore },
       {
@@ -343,14 +345,14 @@ export class SimulatedNode {
         randomBytes: (count) => this.#names.bytes(count),
         featureLevel: this.#knownLevel,
         clientAddress: clientAddress(id),
-        newCore: (options, initial) =>
-          new WatchedCore(options, initial, (input, output, view) => {
-            if (!process.alive || this.onOlderCopy) return
-            invariants?.stepped(id, input, output, view)
-            trace.stepped(id, input, output)
-          }),
       },
     )
+    replica.events.stepped.subscribe((inputs, output) => {
+      if (!process.alive || this.onOlderCopy) return
+      invariants?.stepped(id, inputs, output, replica.core.view())
+      trace.stepped(id, inputs, output)
+    })
+    return replica
   }
 
   /** An older release would have to stop at an entry that it does not know. */

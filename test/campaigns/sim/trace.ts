@@ -70,9 +70,9 @@ export class Trace {
     })
   }
 
-  stepped(id: NodeId, input: Input, output: Output): void {
+  stepped(id: NodeId, inputs: readonly Input[], output: Output): void {
     if (this.#write === undefined) return
-    for (const what of describeStep(input, output)) this.#write({ at: this.#events.now, who: id, what })
+    for (const what of describeStep(inputs, output)) this.#write({ at: this.#events.now, who: id, what })
   }
 
   ended(recorded: Recorded): void {

@@ -11,9 +11,6 @@ import type {
 } from '../../../src/kv/types.ts'
 import type { Reach } from '../../../src/kv/rights.ts'
 import type { KeyEntry } from '../../../src/wire/types.ts'
-import { RaftNode, type NodeView } from '../../../src/raft/node.ts'
-import type { InitialState, RaftOptions } from '../../../src/raft/state.ts'
-import type { Input, Output } from '../../../src/raft/boundary.ts'
 import type { Message } from '../../../src/raft/messages.ts'
 import type { PlacedConfiguration } from '../../../src/raft/configuration.ts'
 import type { LogEntry, LogIndex, LogPosition, NodeId } from '../../../src/raft/types.ts'
@@ -24,26 +21,6 @@ import type {
   Transport,
   TransportHandler,
 } from '../../../src/transport/transport.ts'
-
-/** The core, with somebody who looks at every step. */
-export class WatchedCore extends RaftNode {
-  readonly #watch: (input: Input, output: Output, view: NodeView) => void
-
-  constructor(
-    options: RaftOptions,
-    initial: InitialState,
-    watch: (input: Input, output: Output, view: NodeView) => void,
-  ) {
-    super(options, initial)
-    this.#watch = watch
-  }
-
-  override step(input: Input): Output {
-    const output = super.step(input)
-    this.#watch(input, output, this.view())
-    return output
-  }
-}
 
 export interface MachineWatcher {
   applied(entry: LogEntry, result: ApplyResult, hash: string): void

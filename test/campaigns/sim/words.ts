@@ -32,15 +32,20 @@ export function describeMessage(message: Message): string {
       return `heartbeat term ${term}, leaderCommit ${message.leaderCommit}, read context ${message.readContext}`
     case 'heartbeatReply':
       return `heartbeat reply term ${term}, read context ${message.readContext}`
+    case 'readIndex':
+      return `ReadIndex term ${message.term}, context ${message.context}`
+    case 'readIndexReply':
+      return `ReadIndex reply term ${message.term}, context ${message.context}, index ${message.index}`
     case 'timeoutNow':
       return `TimeoutNow term ${term}`
   }
 }
 
 /** What a step was and what it wanted done, apart from messages. */
-export function* describeStep(input: Input, output: Output): Generator<string> {
-  if (input.type === 'message') {
-    yield `← ${input.message.from} ${describeMessage(input.message)}`
+export function* describeStep(inputs: readonly Input[], output: Output): Generator<string> {
+  for (const input of inputs) {
+    if (input.type === 'message') yield `← ${input.message.from} ${describeMessage(input.message)}`
+    if (input.type === 'persisted') yield `write #${input.writeId} is on disk`
   }
   const { status, proposed, write, apply, reads, refusedReads } = output
   if (status !== undefined) {
@@ -53,7 +58,6 @@ export function* describeStep(input: Input, output: Output): Generator<string> {
     yield `persists currentTerm ${currentTerm}, votedFor ${votedFor ?? 'nobody'}`
   }
   if (write !== undefined && write.entries.length > 0) yield `persists ${list(write.entries)}`
-  if (input.type === 'persisted') yield `write #${input.writeId} is on disk`
   if (apply.length > 0) yield `applies ${list(apply)}`
   if (reads.length > 0) yield `serves reads ${reads.join(', ')}`
   if (refusedReads.length > 0) yield `refuses reads ${refusedReads.join(', ')}`

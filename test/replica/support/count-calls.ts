@@ -4,7 +4,7 @@ import { Session } from 'node:inspector'
 import { pino } from 'pino'
 import type { Clock } from '../../../src/clock.ts'
 import { resolveConfig } from '../../../src/config/config.ts'
-import { RecordingNode } from '../../../src/console/raft/recorder.ts'
+import { RaftRecorder } from '../../../src/console/raft/recorder.ts'
 import { etcdServices, type EtcdServices } from '../../../src/etcd/services.ts'
 import { Diagnosis } from '../../../src/replica/diagnosis/diagnosis.ts'
 import { SlowLog } from '../../../src/replica/diagnosis/slow-log.ts'
@@ -12,10 +12,16 @@ import { loadReplica } from '../../../src/replica/loading.ts'
 import { Replica } from '../../../src/replica/replica.ts'
 import { Callers } from '../../../src/services/callers.ts'
 import { transferAtLeader } from '../../../src/services/cluster-service.ts'
+import { ExchangeService } from '../../../src/services/exchange-service.ts'
 import { membersAtLeader } from '../../../src/services/members-service.ts'
+import { RequestObserver } from '../../../src/services/observer.ts'
+import { PeerChannels } from '../../../src/services/peer-channels.ts'
+import { Router } from '../../../src/services/router.ts'
 import { StreamTransport } from '../../../src/transport/stream-transport.ts'
 import { Writer } from '../../../src/wire/protobuf.ts'
+import { forwardMethod } from '../../../src/wire/services.ts'
 import { clientAddress, peerAddress } from '../../campaigns/sim/engine/addresses.ts'
+import { simulatedChannel } from '../../campaigns/sim/engine/channel.ts'
 import { Dice } from '../../campaigns/sim/engine/dice.ts'
 import { SimulatedDisk, soundDisk } from '../../campaigns/sim/engine/disk.ts'
 import { Events } from '../../campaigns/sim/engine/events.ts'
@@ -59,12 +65,13 @@ async function startNode(process: Process, clock: Clock, disk: SimulatedDisk): P
   })
   const { identity } = loaded.directory
   const { clusterId, incarnation } = identity
+  const dial = network.dialer(process, config.electionMs)
   const transport = new StreamTransport({
     self: { id, incarnation, clientAddress: clientAddress(id) },
     clusterId,
     electionMs: config.electionMs,
     logger,
-    dial: network.dialer(process, config.electionMs),
+    dial,
     peers: loaded.members.others,
     clock,
     random: () => 0.5,
@@ -74,16 +81,21 @@ async function startNode(process: Process, clock: Clock, disk: SimulatedDisk): P
     logger,
     clientAddress: clientAddress(id),
     clock,
-    diagnosis: new Diagnosis({ id, clock, cpuMs: () => 0, log: new SlowLog(logger, clock, config.slowMs) }),
     seed: IDS.indexOf(id),
-    newCore: (options, initial) => new RecordingNode(options, initial, () => clock.now()),
   })
   const callers = new Callers(replica)
-  const forwarder = { unary: unexpected }
+  const { core, events } = replica
+  const log = new SlowLog(logger, clock, config.slowMs)
+  const diagnosis = new Diagnosis({ id, core, events, log, cpuMs: () => 0 })
+  const observer = new RequestObserver({ id, clock, log, diagnosis })
+  new RaftRecorder(core, events, () => clock.now())
+  const channels = new PeerChannels(loaded.members, (address) => simulatedChannel(dial, address))
+  const router = new Router({ replica, callers, channels, observer, clock })
+  const exchanges = new ExchangeService({ id, replica, router, callers, channels, clock })
   const etcd = etcdServices({
     id,
     clusterId,
-    ways: { store: replica.store, applied: replica.applied, callers, forwarder, clock },
+    router,
     atLeader: {
       members: membersAtLeader(replica, callers, identity),
       transfer: transferAtLeader(replica, callers),
@@ -97,6 +109,7 @@ async function startNode(process: Process, clock: Clock, disk: SimulatedDisk): P
     tls: { clients: false, nodes: false },
   })
   network.listen(peerAddress(id), process, transport.streamHandlers)
+  network.listen(peerAddress(id), process, new Map([[forwardMethod.path, exchanges.handleForwarded]]))
   await replica.start(peerAddress(id))
   return { id, replica, etcd }
 }
@@ -259,10 +272,13 @@ function encode(...fields: Uint8Array[]): Uint8Array {
 const results = await outsidePromises(() => {
   const nodes = startCluster()
   const leader = nodes.find(isLeader)!
+  const follower = nodes.find((node) => node !== leader)!
   const key = Buffer.from('key')
   return {
     put: measure(nodes, leader, 'Put', encode(key, Buffer.alloc(256, 'v'))),
     get: measure(nodes, leader, 'Range', encode(key)),
+    'put at a follower': measure(nodes, follower, 'Put', encode(key, Buffer.alloc(256, 'v'))),
+    'get at a follower': measure(nodes, follower, 'Range', encode(key)),
   }
 })
 console.log(JSON.stringify(results))

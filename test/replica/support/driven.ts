@@ -8,7 +8,7 @@ import { RaftNode } from '../../../src/raft/node.ts'
 import { EntryKind, type NodeId } from '../../../src/raft/types.ts'
 import type { RoleStatus, Write } from '../../../src/raft/boundary.ts'
 import type { Message } from '../../../src/raft/messages.ts'
-import type { ReadCall, Reply, WriteCall } from '../../../src/replica/calls.ts'
+import type { PendingRead, Reply, PendingWrite } from '../../../src/replica/pending.ts'
 import { Checkpointer } from '../../../src/replica/state/checkpointer.ts'
 import { AppliedLog } from '../../../src/replica/applied-log.ts'
 import { Driver, type DriverSettings } from '../../../src/replica/driver.ts'
@@ -82,7 +82,7 @@ class TestGuard {
 }
 
 /** A write and what became of it. */
-export class RecordedWrite implements WriteCall, Reply {
+export class RecordedWrite implements PendingWrite, Reply {
   readonly id = 7
   readonly reply = this
   readonly user = undefined
@@ -128,7 +128,7 @@ export class RecordedWrite implements WriteCall, Reply {
 }
 
 /** A read and what became of it. */
-export class RecordedRead implements ReadCall, Reply {
+export class RecordedRead implements PendingRead, Reply {
   readonly id = 8
   readonly reply = this
   readonly user = undefined

@@ -24,7 +24,7 @@ export function RaftPage(): JSX.Element {
           <h1>Raft, live</h1>
           <span class="muted" role="status">
             {frozen && 'Paused. '}
-            {picture ? summaryOf(picture) : 'Asking the nodes…'}
+            {picture ? summaryOf(picture) : 'Caller the nodes…'}
           </span>
         </div>
         <button type="button" onClick={() => freeze(frozen ? undefined : answer)}>

@@ -1,4 +1,3 @@
-import { NOBODY } from '../../../../src/replica/calls.ts'
 import type { World } from '../world.ts'
 import type { Fault } from './fault.ts'
 
@@ -12,7 +11,7 @@ const closed: Fault<World> = {
     const store = world.node(world.leaderOrAny(dice)).store
     const session = world.anySession(dice)
     if (store === undefined || session === undefined) return undefined
-    store.changeSession({ type: 'close', session }, 0, NOBODY)
+    store.changeSession({ type: 'close', session }, { succeed() {}, fail() {} })
     return undefined
   },
 }

@@ -118,22 +118,22 @@ export type Expectation = {
 } | {
     readonly type: "absent";
 };
-export interface Asking {
+export interface Caller {
     readonly previous?: boolean | undefined;
 }
 export type Operation = ({
     readonly type: "put";
     readonly ttlMs?: number | undefined;
-} & Put & Asking) | ({
+} & Put & Caller) | ({
     readonly type: "delete";
     readonly key: Uint8Array;
-} & Asking) | ({
+} & Caller) | ({
     readonly type: "cas";
     readonly key: Uint8Array;
     readonly expected: Expectation;
     readonly newValue: Uint8Array;
     readonly lease?: bigint | undefined;
-} & Asking) | {
+} & Caller) | {
     readonly type: "putMany";
     readonly puts: readonly Put[];
 } | {

@@ -1,0 +1,120 @@
+import type { Clock } from '../clock.ts'
+import type { NodeId } from '../raft/types.ts'
+import type { Diagnosis } from '../replica/diagnosis/diagnosis.ts'
+import { rounded, type SlowLog } from '../replica/diagnosis/slow-log.ts'
+import type { Tracer } from '../replica/diagnosis/tracer.ts'
+import type { ErrorDetail } from '../wire/error-detail.ts'
+import type { ReadRequest } from '../wire/reads.ts'
+import { RequestMeter } from './request-meter.ts'
+import type { Request } from './request.ts'
+
+/** The stages of a request, and what it waits for in each. */
+const WAITS_FOR = Object.freeze({
+  retry: 'a leader to be found',
+  queue: 'earlier writes',
+  commit: 'the disks of a majority',
+  apply: 'the state machine',
+  confirm: 'a majority to confirm the leader',
+  read: 'the state to be read',
+  forward: 'the leader',
+})
+
+type Stage = keyof typeof WAITS_FOR
+
+export interface ObserverParts {
+  readonly id: NodeId
+  readonly clock: Clock
+  readonly log: SlowLog
+  readonly diagnosis: Pick<Diagnosis, 'batchOf'>
+  /** Default: no traces. */
+  readonly tracer?: Tracer | undefined
+}
+
+/** The one place where metrics, the slow log and traces see requests. Stages are computed only for slow and sampled ones. */
+export class RequestObserver {
+  readonly meter = new RequestMeter()
+  readonly #parts: ObserverParts
+
+  constructor(parts: ObserverParts) {
+    this.#parts = parts
+  }
+
+  /** An attempt begins. The time of checking a password before the first one does not count. */
+  attempted(request: Request): void {
+    const { clock, tracer } = this.#parts
+    request.attemptedAt = clock.now()
+    request.confirmedAt = 0
+    if (request.attempts > 0) return
+    request.startedAt = request.attemptedAt
+    request.span = tracer?.begin(request.method.path.slice(1), request.caller.trace)
+  }
+
+  finished(request: Request, error?: ErrorDetail): void {
+    const { clock, log } = this.#parts
+    const { leader, method, span } = request
+    const ms = clock.now() - request.startedAt
+    const durations = method.name === undefined ? undefined : this.meter.count(method.name)
+    // The duration and the failure of a forwarded request are the leader's to count.
+    if (leader === undefined) {
+      if (error === undefined) durations?.add(ms)
+      else this.meter.failed(error)
+      // Changes of members and the like are slow by nature.
+      if (method.name === undefined) return
+    }
+    // A redirect is no failure: the request gets its span where it goes next.
+    const isTraced = span !== undefined && span.isSampled && error?.code !== 'NOT_LEADER'
+    if (isTraced || ms > log.limitMs || log.isDebug) this.#report(request, ms, error?.code, isTraced)
+  }
+
+  #report(request: Request, ms: number, error: string | undefined, isTraced: boolean): void {
+    const { diagnosis, id, log } = this.#parts
+    const { leader, startedAt, user } = request
+    const span = isTraced ? request.span : undefined
+    const method = request.method.path.slice(request.method.path.lastIndexOf('/') + 1)
+    const index = request.index || undefined
+    const batch = index === undefined ? undefined : diagnosis.batchOf(index)
+    const starts: [Stage, number | undefined][] = [
+      ['retry', request.attempts > 1 ? startedAt : undefined],
+      [firstStageOf(request), request.attemptedAt],
+      ['commit', batch?.proposedAt],
+      ['apply', batch?.committedAt],
+      ['read', request.confirmedAt || undefined],
+    ]
+    const stages = starts
+      .flatMap(([name, at]) => (at === undefined ? [] : [{ name, from: at - startedAt }]))
+      .map((stage, i, all) => ({ ...stage, to: all[i + 1]?.from ?? ms }))
+    const disks = [...(batch?.storedAt ?? [])].map(([node, at]) => ({
+      node,
+      from: batch!.proposedAt - startedAt,
+      to: at - startedAt,
+    }))
+    if (span !== undefined) {
+      for (const { name, from, to } of stages) span.child(name, from, to, leader?.id)
+      for (const { node, from, to } of disks)
+        span.child(node === id ? 'write log' : 'replicate', from, to, node)
+      span.end(ms, error, { 'rpc.method': method, 'balsa.log.index': index })
+    }
+    if (ms <= log.limitMs && !log.isDebug) return
+    const disksMs = disks.map(({ node, from, to }) => [node, rounded(to - from)] as const)
+    const fields = {
+      method,
+      user,
+      error,
+      index,
+      forwardedTo: leader?.id,
+      stagesMs: Object.fromEntries(stages.map(({ name, from, to }) => [name, rounded(to - from)])),
+      disksMs: disks.length > 0 ? Object.fromEntries(disksMs) : undefined,
+      traceId: span?.context()?.traceparent.split('-')[1],
+    }
+    const longest = stages.reduce((a, b) => (b.to - b.from > a.to - a.from ? b : a))
+    if (ms > log.limitMs) log.slow('request', ms, WAITS_FOR[longest.name], fields)
+    else log.debug('answered a request', { ms: rounded(ms), ...fields })
+  }
+}
+
+function firstStageOf({ body, leader, method }: Request): Stage {
+  if (leader !== undefined) return 'forward'
+  if (method.kind !== 'read') return 'queue'
+  const { consistency, leases } = body as ReadRequest
+  return consistency === 'stale' && leases === undefined ? 'read' : 'confirm'
+}

@@ -1,0 +1,92 @@
+import type { NodeId } from '../raft/types.ts'
+import type { Members } from '../replica/members.ts'
+import type { Channel } from '../rpc/channel.ts'
+import { grpcError } from '../rpc/grpc-errors.ts'
+import type { StreamStatus } from '../rpc/message-stream.ts'
+import { status } from '../rpc/status.ts'
+import { startTimer } from '../rpc/timeouts.ts'
+import type { CallStatus } from '../rpc/trailers.ts'
+import { type ErrorDetail, errorIn } from '../wire/error-detail.ts'
+import type { UnaryMethod } from '../wire/services.ts'
+
+/** A channel to another node: over gRPC, or a simulated network. */
+export type PeerChannel = Pick<Channel, 'address' | 'call' | 'close' | 'stream'>
+
+/** Nobody listens there. So a call to a node without an address fails like one to a node that is down. */
+const NOWHERE = '127.0.0.1:0'
+
+/**
+ * The channels for calls to other nodes. They use the addresses for nodes: those for clients may not work from here, for example
+ * with published ports of containers.
+ */
+export class PeerChannels {
+  readonly #members: Pick<Members, 'others'>
+  readonly #open: (address: string) => PeerChannel
+  readonly #channels = new Map<NodeId, PeerChannel>()
+
+  constructor(members: Pick<Members, 'others'>, open: (address: string) => PeerChannel) {
+    this.#members = members
+    this.#open = open
+  }
+
+  /** A leader that was removed may still be called for a moment: until there is another one. */
+  to(id: NodeId): PeerChannel {
+    const known = this.#channels.get(id)
+    const address = this.#members.others.get(id)
+    if (known !== undefined && (address === undefined || known.address === address)) return known
+    known?.close()
+    const channel = this.#open(address ?? NOWHERE)
+    this.#channels.set(id, channel)
+    return channel
+  }
+
+  /**
+   * Sends a request of this node itself to another node, which does not check its permissions. Rejects with an Error that has
+   * the `code` and `details` of gRPC.
+   */
+  async ask<Request, Response>(
+    method: UnaryMethod<Request, Response>,
+    request: Request,
+    id: NodeId,
+    timeoutMs: number,
+  ): Promise<Response> {
+    const response = await new Promise<Uint8Array>((resolve, reject) => {
+      const fail = (why: CallStatus): void => {
+        clearTimeout(timer)
+        reject(Object.assign(new Error(why.details), why))
+      }
+      const call = this.to(id).call(method.path, method.requestSerialize(request), timeoutMs, {
+        answered(bytes) {
+          clearTimeout(timer)
+          resolve(bytes)
+        },
+        failed: (why, trailers) => fail(grpcError(errorIn(trailers) ?? unreached(why, id))),
+      })
+      const timer = startTimer(timeoutMs, () => {
+        call.abort()
+        fail({ code: status.DEADLINE_EXCEEDED, details: `${id} did not answer in time` })
+      })
+    })
+    return method.responseDeserialize(Buffer.from(response))
+  }
+
+  /** The transport has lost the connection to this peer. Fails all calls to it. The next call opens a new connection. */
+  lost(id: NodeId): void {
+    this.#channels.get(id)?.close()
+  }
+
+  close(): void {
+    for (const channel of this.#channels.values()) channel.close()
+  }
+}
+
+/** The error of a call without a response. The outcome is unknown, unless the request certainly did not arrive. */
+export function unreached(why: StreamStatus, leader: NodeId): ErrorDetail {
+  const timedOut = why.code === status.DEADLINE_EXCEEDED
+  return {
+    code: timedOut ? 'TIMEOUT' : 'UNAVAILABLE',
+    message: `the leader, ${leader}, ${timedOut ? 'did not answer in time' : `could not be reached: ${why.details}`}`,
+    notExecuted: why.unprocessed === true,
+    leader: undefined,
+  }
+}

@@ -1,0 +1,133 @@
+import type { Clock } from '../clock.ts'
+import type { LeaderHint } from '../errors.ts'
+import type { Replica } from '../replica/replica.ts'
+import type { Caller } from '../rpc/message-stream.ts'
+import type { ErrorDetail } from '../wire/error-detail.ts'
+import type { Callers } from './callers.ts'
+import { Forwarder, type ForwarderParts } from './forwarder.ts'
+import type { RequestObserver } from './observer.ts'
+import { type Completion, type Method, Request, type Responder } from './request.ts'
+
+/** The pause before a request looks for a leader again, in milliseconds. */
+const PAUSE_MS = 25
+
+export interface RouterParts extends ForwarderParts {
+  readonly replica: ForwarderParts['replica'] & Pick<Replica, 'leaderHint' | 'status' | 'store'>
+  readonly callers: Pick<Callers, 'userOf' | 'hasToken'>
+  readonly observer: RequestObserver
+  readonly clock: Clock
+}
+
+/**
+ * Takes the requests of all APIs: authenticates each, runs it here or forwards it to the leader, and responds.
+ *
+ * A request that another node has forwarded is never forwarded again, so it cannot go in circles. A write is retried only if it
+ * was certainly not executed.
+ */
+export class Router implements Completion {
+  readonly observer: RequestObserver
+  readonly #parts: RouterParts
+  readonly #node: Parameters<Method<unknown, unknown>['execute']>[1]
+  readonly #forwarder: Forwarder
+
+  constructor(parts: RouterParts) {
+    this.observer = parts.observer
+    this.#parts = parts
+    this.#node = { store: parts.replica.store, callers: parts.callers }
+    this.#forwarder = new Forwarder(parts, (request) => parts.observer.finished(request))
+  }
+
+  /** `responder` is called once, possibly before this returns. For `id` and `bytes`, see `Request`. */
+  submit<Body, Result>(
+    method: Method<Body, Result>,
+    body: Body,
+    caller: Caller,
+    responder: Responder<Result>,
+    id = 0,
+    bytes?: Uint8Array,
+  ): void {
+    this.#attempt(new Request(this, method, body, caller, responder, id, bytes))
+  }
+
+  #attempt(request: Request): void {
+    const { callers, replica } = this.#parts
+    if (request.caller.authorization !== undefined || request.caller.peerName !== undefined)
+      request.authenticatedAt = replica.applied.index
+    const user = callers.userOf(request.caller)
+    if (user instanceof Promise) void user.then((known) => this.#route(request, known))
+    else this.#route(request, user)
+  }
+
+  #route(request: Request, user: string | undefined): void {
+    const { observer, replica } = this.#parts
+    request.user = user
+    request.leader = undefined
+    observer.attempted(request)
+    request.attempts++
+    const { role, transferring } = replica.status
+    // A command goes straight to the leader, before it is encoded. During a transfer of leadership, it waits here instead.
+    const isRemote = role !== 'leader' && !transferring && request.method.kind === 'command'
+    const leader = isRemote && mayForward(request) ? replica.leaderHint() : undefined
+    if (leader === undefined) request.method.execute(request, this.#node)
+    else this.#forward(request, leader)
+  }
+
+  #forward(request: Request, leader: LeaderHint): void {
+    request.leader = leader
+    this.#forwarder.forward(request, leader.id)
+  }
+
+  succeeded<Result>(request: Request<unknown, Result>, result: Result): void {
+    const { method, responder } = request
+    if (method.kind === 'read' && this.#hasOtherUser(request)) return this.#attempt(request)
+    const error = responder.stream === undefined ? method.errorOf?.(result, request.body) : undefined
+    if (error !== undefined) return this.#finish(request, error)
+    this.observer.finished(request)
+    responder.succeeded(result, request)
+  }
+
+  failed(request: Request, error: ErrorDetail): void {
+    const { leader: asked, method } = request
+    const { code, leader, notExecuted } = error
+    if (asked === undefined && code === 'NOT_LEADER' && leader !== undefined && mayForward(request))
+      return this.#forward(request, leader)
+    // The leader has changed before it took the request. This node may lead now.
+    const hasMoved = asked !== undefined && notExecuted && (leader?.term ?? 0) > asked.term
+    if (hasMoved && request.attempts === 1) return this.#attempt(request)
+    if (method.kind === 'read' && this.#hasOtherUser(request)) return this.#attempt(request)
+    if (this.#waitsForLeader(request, error)) this.#parts.clock.after(PAUSE_MS, () => this.#attempt(request))
+    else this.#finish(request, error)
+  }
+
+  #finish(request: Request, error: ErrorDetail): void {
+    this.observer.finished(request, error)
+    request.responder.failed(error, request.id)
+  }
+
+  /**
+   * True if a read was authenticated by an older state than it was served from, and the result would differ now. A node that was
+   * behind may have accepted a revoked password, or not have known a new one.
+   */
+  #hasOtherUser({ caller, authenticatedAt, confirmedAt, leader, user }: Request): boolean {
+    const { callers, replica } = this.#parts
+    if (confirmedAt === 0 || leader !== undefined) return false
+    if (caller.authorization === undefined && caller.peerName === undefined) return false
+    return replica.applied.index !== authenticatedAt && callers.userOf(caller) !== user
+  }
+
+  #waitsForLeader({ caller, method, responder, startedAt }: Request, error: ErrorDetail): boolean {
+    const { leaderWaitMs = 0 } = responder
+    if (leaderWaitMs === 0 || !isForLackOfLeader(error, method.kind === 'read')) return false
+    const isOverdue = caller.deadline !== undefined && caller.deadline <= Date.now()
+    return !isOverdue && this.#parts.clock.now() < startedAt + leaderWaitMs
+  }
+}
+
+function mayForward({ caller, responder }: Request): boolean {
+  return caller.forwarded !== true && responder.stream === undefined
+}
+
+/** True if nothing was done, because there is no leader. An error with a reason is final: there is nothing to wait for. */
+export function isForLackOfLeader({ code, reason, notExecuted }: ErrorDetail, isRead: boolean): boolean {
+  return (notExecuted || isRead) && reason === undefined && (code === 'NOT_LEADER' || code === 'UNAVAILABLE')
+}
