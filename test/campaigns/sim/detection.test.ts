@@ -16,7 +16,7 @@ import { problemOf } from './verdict.ts'
 import type { Recorded } from './workload/client.ts'
 import type { Asked } from './workload/operation.ts'
 
-const TICK: Input = { type: 'tick' }
+const TICKS: readonly Input[] = [{ type: 'tick' }]
 
 const NOTHING: Output = {
   write: undefined,
@@ -86,9 +86,9 @@ function watched(): { invariants: Invariants; broken: string[] } {
 describe('the invariants notice', () => {
   it('two leaders of a term', () => {
     const { invariants, broken } = watched()
-    invariants.stepped('n1', TICK, NOTHING, { ...VIEW, role: 'leader' })
+    invariants.stepped('n1', TICKS, NOTHING, { ...VIEW, role: 'leader' })
     assert.deepEqual(broken, [])
-    invariants.stepped('n2', TICK, NOTHING, { ...VIEW, role: 'leader' })
+    invariants.stepped('n2', TICKS, NOTHING, { ...VIEW, role: 'leader' })
     assert.deepEqual(broken, ['election safety'])
   })
 
@@ -96,11 +96,11 @@ describe('the invariants notice', () => {
     const { invariants, broken } = watched()
     const read = (): void => {
       const served = { ...NOTHING, reads: [7] }
-      invariants.stepped('n1', { type: 'readIndex', id: 7, now: 1 }, served, { ...VIEW, role: 'leader' })
+      invariants.stepped('n1', [{ type: 'readIndex', id: 7, now: 1 }], served, { ...VIEW, role: 'leader' })
     }
     read()
     assert.deepEqual(broken, [])
-    invariants.stepped('n2', TICK, NOTHING, { ...VIEW, role: 'leader', term: 2 })
+    invariants.stepped('n2', TICKS, NOTHING, { ...VIEW, role: 'leader', term: 2 })
     read()
     assert.deepEqual(broken, ['leases'])
   })
@@ -109,17 +109,17 @@ describe('the invariants notice', () => {
     const { invariants, broken } = watched()
     const written = writing(entries(2, 'a'))
     for (const id of ['n1', 'n2']) {
-      invariants.stepped(id, TICK, written, { ...VIEW, term: 2, lastIndex: 1 })
+      invariants.stepped(id, TICKS, written, { ...VIEW, term: 2, lastIndex: 1 })
       invariants.logWritten(id, stateAt(written), true)
     }
-    invariants.stepped('n1', TICK, NOTHING, {
+    invariants.stepped('n1', TICKS, NOTHING, {
       ...VIEW,
       role: 'leader',
       term: 2,
       lastIndex: 1,
       commitIndex: 1,
     })
-    invariants.stepped('n3', TICK, NOTHING, { ...VIEW, role: 'leader', term: 1 })
+    invariants.stepped('n3', TICKS, NOTHING, { ...VIEW, role: 'leader', term: 1 })
     assert.deepEqual(broken, [])
   })
 
@@ -127,35 +127,35 @@ describe('the invariants notice', () => {
     const { invariants, broken } = watched()
     const written = writing(entries(1, 'a'))
     for (const id of ['n1', 'n2']) {
-      invariants.stepped(id, TICK, written, { ...VIEW, lastIndex: 1 })
+      invariants.stepped(id, TICKS, written, { ...VIEW, lastIndex: 1 })
       invariants.logWritten(id, stateAt(written), true)
     }
-    invariants.stepped('n1', TICK, NOTHING, { ...VIEW, role: 'leader', lastIndex: 1, commitIndex: 1 })
+    invariants.stepped('n1', TICKS, NOTHING, { ...VIEW, role: 'leader', lastIndex: 1, commitIndex: 1 })
     assert.deepEqual(broken, [])
-    invariants.stepped('n3', TICK, NOTHING, { ...VIEW, role: 'leader', term: 2 })
+    invariants.stepped('n3', TICKS, NOTHING, { ...VIEW, role: 'leader', term: 2 })
     assert.deepEqual(broken, ['leader completeness'])
   })
 
   it('another entry of the same index and term', () => {
     const { invariants, broken } = watched()
-    invariants.stepped('n1', TICK, writing(entries(1, 'a')), { ...VIEW, lastIndex: 1 })
-    invariants.stepped('n2', TICK, writing(entries(1, 'b')), { ...VIEW, lastIndex: 1 })
+    invariants.stepped('n1', TICKS, writing(entries(1, 'a')), { ...VIEW, lastIndex: 1 })
+    invariants.stepped('n2', TICKS, writing(entries(1, 'b')), { ...VIEW, lastIndex: 1 })
     assert.deepEqual(broken, ['log matching'])
   })
 
   it('a commit that no majority holds', () => {
     const { invariants, broken } = watched()
     const view = { ...VIEW, role: 'leader', lastIndex: 1 } as const
-    invariants.stepped('n1', TICK, writing(entries(1, 'a')), view)
-    invariants.stepped('n1', TICK, NOTHING, { ...view, commitIndex: 1 })
+    invariants.stepped('n1', TICKS, writing(entries(1, 'a')), view)
+    invariants.stepped('n1', TICKS, NOTHING, { ...view, commitIndex: 1 })
     assert.deepEqual(broken, ['commit'])
   })
 
   it('an index that goes back', () => {
     const { invariants, broken } = watched()
     const view = { ...VIEW, lastIndex: 1 }
-    invariants.stepped('n1', TICK, writing(entries(1, 'a')), { ...view, term: 2 })
-    invariants.stepped('n1', TICK, NOTHING, { ...view, term: 1 })
+    invariants.stepped('n1', TICKS, writing(entries(1, 'a')), { ...view, term: 2 })
+    invariants.stepped('n1', TICKS, NOTHING, { ...view, term: 1 })
     assert.deepEqual(broken, ['terms'])
   })
 
