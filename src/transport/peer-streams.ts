@@ -2,7 +2,7 @@ import type { Message } from '../raft/messages.ts'
 import type { NodeId } from '../raft/types.ts'
 import { MAX_MESSAGE_BYTES } from '../wire/message-size.ts'
 import { type Start, encodeHello, type Hello } from '../wire/hello.ts'
-import { encodePeerFrame, decodePeerFrame, type PeerFrame } from '../wire/message.ts'
+import { encodePeerFrame, decodePeerFrame, type PeerFrame, sizeHint } from '../wire/message.ts'
 import { throttle } from './throttle.ts'
 import type { Peer, Refusal, TransportHandler } from './transport.ts'
 import type { Clock, Timer } from '../clock.ts'
@@ -95,7 +95,7 @@ export class PeerStreams {
       const later: Message[] = []
       let size = 0
       for (const message of rest) {
-        if (message.to === to) size += sizeOf(message)
+        if (message.to === to) size += sizeHint(message)
         if (message.to === to && (size <= FULL_FRAME_BYTES || frame.length === 0)) frame.push(message)
         else later.push(message)
       }
@@ -234,13 +234,6 @@ export class PeerStreams {
   }
 }
 
-/** Approximate size of a message in a frame, in bytes. */
-function sizeOf(message: Message): number {
-  let size = 64
-  if (message.type === 'append') for (const entry of message.entries) size += entry.size
-  return size
-}
-
 /** Groups the messages by receiver and keeps their order. */
 export function byReceiver(messages: readonly Message[]): ReadonlyMap<NodeId, readonly Message[]> {
   const groups = new Map<NodeId, Message[]>()
@@ -347,7 +340,7 @@ export class PeerStream implements IncomingListener {
     if (this.#stage === 'ended') return
     let frame
     try {
-      frame = decodePeerFrame(bytes)
+      frame = decodePeerFrame(bytes, this.#id, this.#self.id)
     } catch (error) {
       this.fail(`${this.#name()} sent an invalid frame of the peer protocol: ${(error as Error).message}`)
       return

@@ -20,7 +20,9 @@ export interface PeerFrame {
  * @param logBatch the newest batch of the log on this node's disk; 0 to leave it out
  */
 export function encodePeerFrame(messages: readonly Message[], logBatch = 0): Uint8Array {
-  const writer = new Writer(messages.reduce((sum, message) => sum + sizeHint(message), 0))
+  let size = 0
+  for (const message of messages) size += sizeHint(message)
+  const writer = new Writer(size)
   for (const message of messages) {
     const begun = writer.begin(2)
     writeMessage(writer, message)
@@ -31,7 +33,7 @@ export function encodePeerFrame(messages: readonly Message[], logBatch = 0): Uin
 }
 
 /** Approximate size of a message in bytes. Not too low if node ids are short. */
-function sizeHint(message: Message): number {
+export function sizeHint(message: Message): number {
   let size = 128
   if (message.type === 'append') for (const entry of message.entries) size += entry.size
   if (message.type === 'voteReply' || message.type === 'heartbeatReply')
@@ -117,8 +119,10 @@ const BODY_FIELD: Readonly<Record<Message['type'], number>> = Object.freeze({
  *
  * Throws a WireError if any part is invalid (a ChecksumError for a wrong checksum). Then the whole frame must be
  * ignored.
+ *
+ * @param sender the id that the messages most likely name, as is `receiver`. Neither affects the result.
  */
-export function decodePeerFrame(bytes: Uint8Array): PeerFrame {
+export function decodePeerFrame(bytes: Uint8Array, sender = '', receiver = ''): PeerFrame {
   const reader = new Reader(bytes)
   let hello: Hello | undefined
   const messages: Message[] = []
@@ -126,7 +130,7 @@ export function decodePeerFrame(bytes: Uint8Array): PeerFrame {
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
     if (tag === 0x12) {
       assertRoom(messages.length, 'messages')
-      messages.push(readMessage(reader.nested()))
+      messages.push(readMessage(reader.nested(), sender, receiver))
     } else if (tag === 0x18) logBatch = reader.uint()
     else if (tag === 0x0a) {
       assertOnce(hello, 'a hello')
@@ -145,7 +149,7 @@ interface Envelope {
 /**
  * Reads a message with its fields in any order. The body is located first, and decoded once the envelope is complete.
  */
-function readMessage(reader: Reader): Message {
+function readMessage(reader: Reader, sender: string, receiver: string): Message {
   let from = ''
   let to = ''
   let term = 0
@@ -154,10 +158,10 @@ function readMessage(reader: Reader): Message {
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
     switch (tag) {
       case 0x0a:
-        from = reader.string()
+        from = reader.string(sender)
         break
       case 0x12:
-        to = reader.string()
+        to = reader.string(receiver)
         break
       case 0x18:
         term = reader.uint()
