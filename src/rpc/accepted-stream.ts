@@ -105,6 +105,10 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageTa
     this.context.writer.write(this.#stream, message)
   }
 
+  flush(): void {
+    this.#stream.flush()
+  }
+
   end(): void {
     this.finish(DONE)
   }

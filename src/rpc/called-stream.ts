@@ -75,6 +75,10 @@ export class CalledStream implements MessageStream, StreamListener, MessageTaker
     if (!this.#isOver) this.#writer.write(this.#stream, message)
   }
 
+  flush(): void {
+    this.#stream.flush()
+  }
+
   end(): void {
     this.#stream.end()
   }

@@ -12,6 +12,8 @@ export interface MessageStream {
   readonly certified?: readonly string[] | undefined
   /** @param message must not change afterwards */
   send(message: Uint8Array): void
+  /** Hands what was sent to the network now, and not when the running code has finished. */
+  flush?(): void
   /** Ends this side's half of the stream, after all messages that were sent. */
   end(): void
   /** Closes the stream immediately, and drops all unsent messages. No event follows. */

@@ -157,6 +157,11 @@ export class Http2Stream implements Sender {
     if (!this.#join(other)) this.#wait({ type: FrameType.Data, bytes: other, last: false })
   }
 
+  /** Writes the connection's frames to its socket now. Data that waits for a window or its turn still waits. */
+  flush(): void {
+    this.#sending.flush()
+  }
+
   /** Ends this side's half of the stream. */
   end(): void {
     if (!this.#maySpeak) return
