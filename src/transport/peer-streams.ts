@@ -234,17 +234,6 @@ export class PeerStreams {
   }
 }
 
-/** Groups the messages by receiver and keeps their order. */
-export function byReceiver(messages: readonly Message[]): ReadonlyMap<NodeId, readonly Message[]> {
-  const groups = new Map<NodeId, Message[]>()
-  for (const message of messages) {
-    const group = groups.get(message.to)
-    if (group === undefined) groups.set(message.to, [message])
-    else group.push(message)
-  }
-  return groups
-}
-
 /** Opens this end of a stream, dialled or accepted. `listener` receives everything that arrives. */
 export type OpenStream = (listener: IncomingListener) => MessageStream
 
@@ -321,9 +310,10 @@ export class PeerStream implements IncomingListener {
     return this.#stream.unsentBytes
   }
 
-  /** Sends a frame of messages. The stream must be open. */
+  /** Sends a frame of messages right away, before the node turns to its disk and its state. The stream must be open. */
   write(frame: Uint8Array): void {
     this.#stream.send(frame)
+    this.#stream.flush?.()
   }
 
   /** Tells the peer that its frame is still arriving. The stream must be open. */

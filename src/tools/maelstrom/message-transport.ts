@@ -1,7 +1,6 @@
 import { NEWEST_LEVEL } from '../../kv/feature-level.ts'
 import type { Message } from '../../raft/messages.ts'
 import type { NodeId } from '../../raft/types.ts'
-import { byReceiver } from '../../transport/peer-streams.ts'
 import type {
   SnapshotTransfer,
   Peer,
@@ -118,4 +117,15 @@ export class MessageTransport implements Transport {
       this.#options.logger.warn({ peer: from, reason: error.message }, 'invalid frame dropped')
     }
   }
+}
+
+/** Groups the messages by receiver and keeps their order. */
+function byReceiver(messages: readonly Message[]): ReadonlyMap<NodeId, readonly Message[]> {
+  const groups = new Map<NodeId, Message[]>()
+  for (const message of messages) {
+    const group = groups.get(message.to)
+    if (group === undefined) groups.set(message.to, [message])
+    else group.push(message)
+  }
+  return groups
 }

@@ -44,6 +44,7 @@ const SYNC_MS = 0.5
 
 /** Long enough for a request and everything it causes, and short enough for three between two heartbeats. */
 const REQUEST_MS = 20
+const WARM_UP_MS = 5
 
 interface Node {
   readonly id: string
@@ -165,6 +166,8 @@ class CallCounter {
   }
 }
 
+let delivering: string | undefined
+
 class CountedProcess extends Process {
   /** Its timers go through `deliver`, like all other events. Reads count as the calls of the system clock would. */
   readonly countedClock: Clock = {
@@ -178,8 +181,12 @@ class CountedProcess extends Process {
   }
 
   override deliver(run: () => void): void {
-    counter.switchTo(this.name)
+    // While a frame is delivered, its sender is notified. What follows belongs to the receiver again.
+    const outer = delivering
+    counter.switchTo((delivering = this.name))
     super.deliver(run)
+    delivering = outer
+    if (outer !== undefined) counter.switchTo(outer)
   }
 }
 
@@ -219,7 +226,7 @@ function startCluster(): Node[] {
 }
 
 /** Calls a method of etcd's KV service, and lets everything finish that this causes. */
-function send(node: Node, method: string, request: Uint8Array): void {
+function send(node: Node, method: string, request: Uint8Array, milliseconds = REQUEST_MS): void {
   const path = `/etcdserverpb.KV/${method}`
   let isAnswered = false
   events.after(0, () => {
@@ -237,13 +244,12 @@ function send(node: Node, method: string, request: Uint8Array): void {
       whenCancelled: ignore,
     })
   })
-  runFor(REQUEST_MS)
+  runFor(milliseconds)
   if (!isAnswered) throw new Error(`${method} got no response`)
 }
 
 /** Takes the median of three requests: one may coincide with a heartbeat, and the next then has no tick to catch up on. */
 function measure(nodes: readonly Node[], target: Node, method: string, request: Uint8Array): RequestCalls {
-  send(target, method, request) // The first one creates the key.
   const runs = [1, 2, 3].map(() => counter.count(() => send(target, method, request)))
   const totalOf = (run: Map<string, Calls>): number => total(...run.values())
   const calls = runs.sort((a, b) => totalOf(a) - totalOf(b))[1]!
@@ -274,6 +280,9 @@ const results = await outsidePromises(() => {
   const leader = nodes.find(isLeader)!
   const follower = nodes.find((node) => node !== leader)!
   const key = Buffer.from('key')
+  // Like a node's warm-up, this gives frequent messages their generated codecs.
+  for (let i = 0; i < 500; i++) send(follower, 'Put', encode(key, key), WARM_UP_MS)
+  runFor(REQUEST_MS)
   return {
     put: measure(nodes, leader, 'Put', encode(key, Buffer.alloc(256, 'v'))),
     get: measure(nodes, leader, 'Range', encode(key)),
