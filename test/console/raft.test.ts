@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { RaftGatherer, SHARED_MS } from '../../src/console/raft/gatherer.ts'
-import { KEPT_EVENTS, RecordingNode, WATCHED_MS } from '../../src/console/raft/recorder.ts'
+import { KEPT_EVENTS, RaftRecorder, WATCHED_MS } from '../../src/console/raft/recorder.ts'
 import { type RaftPicture, SHOWN_ENTRIES } from '../../src/console/raft/types.ts'
-import type { Input } from '../../src/raft/boundary.ts'
+import type { Input, Output } from '../../src/raft/boundary.ts'
 import { RaftNode } from '../../src/raft/node.ts'
 import { EntryKind } from '../../src/raft/types.ts'
+import { ReplicaEvents } from '../../src/replica/events.ts'
 import { encodeCommand } from '../../src/wire/command.ts'
 import { raftOptions } from '../raft/support/cluster.ts'
 import { Lone } from '../raft/support/lone.ts'
@@ -14,7 +15,27 @@ import { vote } from '../raft/support/messages.ts'
 const IDS = ['n1', 'n2', 'n3']
 const empty = () => new Lone().server.disk.load()
 
-/** Three recording cores, of which n1 leads, and a gatherer on n2. Each step takes 1 ms, and is compared with a plain core's. */
+/** A core whose steps are published as the driver does it. */
+class RecordedCore {
+  readonly #core: RaftNode
+  readonly #events = new ReplicaEvents()
+  readonly recorder: RaftRecorder
+
+  constructor(id: string, now: () => number) {
+    this.#core = new RaftNode(raftOptions(id, IDS), empty())
+    this.recorder = new RaftRecorder(this.#core, this.#events, now)
+  }
+
+  step(input: Input): Output {
+    const isElection = this.#core.accept(input)
+    const output = this.#core.ready()
+    for (const listener of this.#events.stepped.listeners) listener([input], output, 0)
+    if (isElection) for (const listener of this.#events.election.listeners) listener(input, output)
+    return output
+  }
+}
+
+/** Three recorded cores, of which n1 leads, and a gatherer on n2. Each step takes 1 ms, and is compared with a plain core's. */
 class Cores {
   now = 0
   clockReadings = 0
@@ -22,9 +43,7 @@ class Cores {
   readonly down = new Set<string>()
   readonly old = new Set<string>()
   readonly #plain = new Map(IDS.map((id) => [id, new RaftNode(raftOptions(id, IDS), empty())]))
-  readonly nodes = new Map(
-    IDS.map((id) => [id, new RecordingNode(raftOptions(id, IDS), empty(), () => this.#clockOf(id))]),
-  )
+  readonly nodes = new Map(IDS.map((id) => [id, new RecordedCore(id, () => this.#clockOf(id))]))
   readonly gatherer = new RaftGatherer({
     self: 'n2',
     now: () => this.now,
@@ -32,7 +51,7 @@ class Cores {
     ask: async (id) => {
       this.reports++
       if (this.old.has(id)) throw new Error('There is no such method')
-      return this.nodes.get(id)!.report()
+      return this.nodes.get(id)!.recorder.report()
     },
   })
 
@@ -156,7 +175,7 @@ describe('the picture of Raft', () => {
 
   it('keeps a bounded number of events, and a repeated one once', () => {
     const cores = new Cores()
-    const kept = () => cores.nodes.get('n2')!.report().events
+    const kept = () => cores.nodes.get('n2')!.recorder.report().events
     cores.down.add('n1').add('n3')
     cores.tick('n2', 300)
     assert.equal(kept().filter(({ term }) => term === 2).length, 3)

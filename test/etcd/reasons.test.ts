@@ -103,8 +103,10 @@ async function refusals(): Promise<(readonly [ErrorReason, ErrorDetail])[]> {
   for (const [reason, ...changes] of RIGHTS) found.push([reason, rightsAfter(changes)])
 
   const never = (): void => assert.fail('it is refused')
-  const reply = { user: undefined, congested: false, written: never, found: never }
-  const refused = (_id: number, detail: ErrorDetail): void => void found.push(['REQUEST_TOO_LARGE', detail])
+  const refused = {
+    succeed: never,
+    fail: (error: ErrorDetail) => void found.push(['REQUEST_TOO_LARGE', error]),
+  }
   const limits = { maxKeyBytes: 4, maxValueBytes: 8, maxRequestBytes: 64 }
   const store = new Store({ write: never, hold: never, read: never, readApplied: never }, limits)
   const large: Operation[] = [
@@ -112,11 +114,7 @@ async function refusals(): Promise<(readonly [ErrorReason, ErrorDetail])[]> {
     { type: 'put', key, value: Buffer.alloc(9) },
     { type: 'put', key, value: Buffer.alloc(65) },
   ]
-  for (const operation of large)
-    store.write({ session: 0, sequence: 0, firstUnacked: 0, operation }, 1, {
-      ...reply,
-      refused,
-    })
+  for (const operation of large) store.write({ session: 0, sequence: 0, firstUnacked: 0, operation }, refused)
   const range = { from: Buffer.alloc(65), to: undefined, limit: 0, keysOnly: false, countOnly: false }
   const query = {
     ...range,
@@ -128,7 +126,7 @@ async function refusals(): Promise<(readonly [ErrorReason, ErrorDetail])[]> {
   }
   const bounds = { minModRevision: 0, maxModRevision: 0, minCreateRevision: 0, maxCreateRevision: 0 }
   const request = { keys: [], range: { ...query, ...bounds }, consistency: 'stale', revision: 0 } as const
-  store.read(request, 1, { ...reply, refused })
+  store.read({ ...refused, body: request })
 
   const [three, four] = [
     configurationOf(['n1', 'n2', 'n3'], ['n4']),

@@ -14,6 +14,10 @@ class Recorder implements HeldWrites {
     return this.own
   }
 
+  newestPromised(): number {
+    return 0
+  }
+
   firstEntry(held: readonly (readonly Uint8Array[])[], voters: number) {
     this.asked.push([held.map((each) => each.map((bytes) => Buffer.from(bytes).toString())), voters])
     return { kind: EntryKind.NoOp, data: new Uint8Array(0) }

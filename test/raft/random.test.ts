@@ -42,6 +42,8 @@ describe('random runs: invariants after every step, and rest once the trouble en
         changes: 0,
         transfers: 0,
         leased: 0,
+        followerReads: 0,
+        cycles: 0,
       }
       for (const seed of SEEDS) addRun(seed, options, totals)
       test.diagnostic(JSON.stringify(totals))

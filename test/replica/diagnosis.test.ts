@@ -1,16 +1,26 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { SlowLog } from '../../src/replica/diagnosis/slow-log.ts'
-import { Driven, RecordedRead, RecordedWrite } from './support/driven.ts'
+import { Store } from '../../src/replica/store.ts'
+import { KV_METHODS } from '../../src/services/kv-methods.ts'
+import { RequestObserver } from '../../src/services/observer.ts'
+import type { Router } from '../../src/services/router.ts'
+import { LIMITS, routerOf } from '../services/support/router.ts'
+import { Driven } from './support/driven.ts'
 
 const THREE = ['n1', 'n2', 'n3']
 
-/** Returns true if the put is timed. */
-function put({ diagnosis, driver }: Driven): boolean {
-  const write = new RecordedWrite('k')
-  const reply = diagnosis.requests.follow('Put', 'write', write, undefined)
-  driver.write({ id: write.id, kind: write.kind, data: write.data, reply })
-  return reply !== write
+const UNHEARD = { succeeded() {}, failed() {} }
+const key = Buffer.from('k')
+
+function routerAt({ clock, diagnosis, driver, slowLog }: Driven): Router {
+  const observer = new RequestObserver({ id: 'n1', clock, log: slowLog, diagnosis })
+  return routerOf({ store: new Store(driver, LIMITS), observer, clock })
+}
+
+function put(node: Driven): void {
+  const operation = { type: 'put', key, value: key } as const
+  routerAt(node).submit(KV_METHODS.Put, { session: 0, sequence: 0, firstUnacked: 0, operation }, {}, UNHEARD)
 }
 
 async function wait({ clock }: Driven, ms: number): Promise<void> {
@@ -19,17 +29,18 @@ async function wait({ clock }: Driven, ms: number): Promise<void> {
 }
 
 describe('the diagnosis of a driver', () => {
-  it('times only the first put of a batch, and logs quick ones only at the debug level', async () => {
+  it('logs quick puts only at the debug level', async () => {
     const node = await Driven.leading()
-    assert.deepEqual([put(node), put(node)], [true, false])
+    put(node)
     await wait(node, 500)
     assert.equal(node.lines.length, 0)
     node.logger.level = 'debug'
     put(node)
+    put(node)
     await node.clock.settle()
     assert.deepEqual(
       node.lines.map(({ msg }) => msg),
-      ['synced the log', 'answered a request'],
+      ['synced the log', 'answered a request', 'answered a request'],
     )
   })
 
@@ -63,22 +74,24 @@ describe('the diagnosis of a driver', () => {
 
   it('tells of a read that waits for its confirmation', async () => {
     const node = await Driven.leading(THREE)
-    const read = new RecordedRead('k')
-    const reply = node.diagnosis.requests.follow('Get', 'read', read, undefined)
-    node.driver.read({ id: read.id, keys: read.keys, revision: 0, reply })
+    routerAt(node).submit(
+      KV_METHODS.Get,
+      { keys: [key], consistency: 'linearizable', revision: 0 },
+      {},
+      UNHEARD,
+    )
     await wait(node, 40)
     const { term, readContext } = node.takeSent().findLast((sent) => sent.type === 'heartbeat')!
     await node.receive({ type: 'heartbeatReply', from: 'n2', to: 'n1', term, readContext })
     assert.deepEqual(node.lines[0]!.stagesMs, { confirm: 40, read: 0 })
   })
 
-  it('tells of a slow failure, and forgets requests that were refused', async () => {
+  it('tells of a slow failure', async () => {
     const node = await Driven.leading(THREE)
     put(node)
     await wait(node, 40)
     await node.depose()
     assert.deepEqual([node.lines[0]!.ms, typeof node.lines[0]!.error], [40, 'string'])
-    assert.deepEqual([put(node), put(node)], [true, true])
   })
 
   it('tells a busy process from one that did not run', async () => {
@@ -99,9 +112,10 @@ describe('the diagnosis of a driver', () => {
 
   it('logs one line of a kind a second, and counts the rest', async () => {
     const node = await Driven.leading()
-    for (let i = 0; i < 100; i++) node.diagnosis.logWritten(50)
+    const synced = (): void => node.events.synced.listeners.forEach((listener) => listener(50))
+    for (let i = 0; i < 100; i++) synced()
     await wait(node, 1000)
-    node.diagnosis.logWritten(50)
+    synced()
     assert.deepEqual(
       node.lines.map(({ suppressed }) => suppressed),
       [undefined, 99],

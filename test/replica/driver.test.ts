@@ -45,8 +45,8 @@ describe('the followers', () => {
       const wasTold = (): boolean =>
         driven.takeSent().some((each) => each.type === 'heartbeat' && each.isNews)
       let matchIndex = 1
-      const commit = async (forwarded = false): Promise<boolean> => {
-        driven.driver.write(Object.assign(new RecordedWrite('k'), { forwarded }))
+      const commit = async (needsCommitNews = false): Promise<boolean> => {
+        driven.driver.write(Object.assign(new RecordedWrite('k'), { needsCommitNews }))
         await driven.clock.settle()
         await driven.receive({ ...reply, matchIndex: ++matchIndex, conflictIndex: 0, conflictTerm: 0 })
         return wasTold()
@@ -435,7 +435,7 @@ describe('limits', () => {
 })
 
 describe('a leader that steps down', () => {
-  it('answers what is queued as not executed, what is in the log as unknown, and reads as refused', async () => {
+  it('answers what is queued as not executed, what is in the log as unknown, and reads in a round as refused', async () => {
     const driven = await Driven.leading(THREE)
     driven.log.held = true
     const [inLog, queued] = writes(2)
@@ -449,11 +449,9 @@ describe('a leader that steps down', () => {
     await driven.depose()
     assert.deepEqual([inLog!.failure?.code, inLog!.failure?.notExecuted], ['UNAVAILABLE', false])
     assert.equal(queued!.failure?.notExecuted, true)
-    assert.deepEqual(
-      reads.map(({ answers }) => answers.length),
-      [1, 1],
-    )
-    assert.ok(reads.every(({ code }) => code === 'NOT_LEADER' || code === 'UNAVAILABLE'))
+    assert.deepEqual([reads[0]!.code, reads[0]!.answers.length], ['NOT_LEADER', 1])
+    assert.deepEqual(reads[1]!.answers, [], 'its round had not begun, so it waits for the new leader')
+    assert.equal(driven.takeSent().at(-1)?.type, 'readIndex')
     driven.log.release()
     await driven.clock.settle()
     assert.deepEqual([inLog!.answers.length, queued!.answers.length], [1, 1])

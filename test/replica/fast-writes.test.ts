@@ -2,8 +2,11 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { KV_LIMITS } from '../../src/kv/limits.ts'
 import { HeldWrites } from '../../src/nilext/held-writes.ts'
-import type { Reply, PendingWrite } from '../../src/replica/pending.ts'
-import { HeartbeatNotes } from '../../src/replica/driver.ts'
+import type { Pending, PendingWrite } from '../../src/replica/pending.ts'
+import { HeartbeatNotes } from '../../src/replica/heartbeat-notes.ts'
+import type { HoldListener } from '../../src/replica/writes/fast-writes.ts'
+import type { Message } from '../../src/raft/messages.ts'
+import type { CommandResult } from '../../src/wire/types.ts'
 import { EntryKind } from '../../src/raft/types.ts'
 import type { Holding } from '../../src/wire/fast-writes.ts'
 import { encodeCommand, encodeSessionChange, withUser } from '../../src/wire/command.ts'
@@ -15,38 +18,34 @@ const NO_CONFLICT = { conflictIndex: 0, conflictTerm: 0 }
 const THREE = ['n1', 'n2', 'n3']
 
 /** What a client hears, in order. */
-class Client implements Reply {
+class Client {
   user: string | undefined = undefined
-  readonly congested = false
   readonly heard: string[] = []
   readonly holdings: Holding[] = []
   session = 0
 
-  written(id: number, { session, revision }: { session: number; revision: number }): void {
-    this.session = session
-    this.heard.push(`${id} written at ${revision}`)
+  request(id: number): Pending<CommandResult> {
+    return {
+      user: this.user,
+      succeed: ({ session, revision }) => {
+        this.session = session
+        this.heard.push(`${id} written at ${revision}`)
+      },
+      fail: ({ code }) => void this.heard.push(`${id} refused: ${code}`),
+      held: this.listener(id),
+    }
   }
 
-  found(): void {
-    assert.fail('nothing was read')
-  }
-
-  refused(id: number, { code }: { code: string }): void {
-    this.heard.push(`${id} refused: ${code}`)
-  }
-
-  held(id: number, holding: Holding): void {
-    this.holdings.push(holding)
-    this.heard.push(`${id} held`)
-  }
-
-  notHeld(id: number): void {
-    this.heard.push(`${id} not held`)
+  listener(id: number): HoldListener {
+    return (holding) => {
+      if (holding !== undefined) this.holdings.push(holding)
+      this.heard.push(holding === undefined ? `${id} not held` : `${id} held`)
+    }
   }
 
   write(id: number, session: number, key: string): PendingWrite {
     const fast = fastPut(session, id, key)
-    return { id, reply: this, kind: EntryKind.Command, data: fast.data, fast }
+    return { request: this.request(id), kind: EntryKind.Command, data: fast.data, fast }
   }
 }
 
@@ -61,8 +60,8 @@ describe('a follower', () => {
     const driven = await following()
     const client = new Client()
     driven.log.held = true
-    driven.driver.hold(fastPut(7, 1, 'a'), 1, client)
-    driven.driver.hold(fastPut(8, 1, 'a'), 2, client)
+    driven.driver.hold(fastPut(7, 1, 'a'), undefined, client.listener(1))
+    driven.driver.hold(fastPut(8, 1, 'a'), undefined, client.listener(2))
     await driven.clock.settle()
     assert.deepEqual(client.heard, ['2 not held'])
     driven.log.release()
@@ -77,15 +76,23 @@ describe('a follower', () => {
   it('returns a write that its leader lacks with the next heartbeat reply, whatever else it sends first', async () => {
     const driven = await following()
     const { data } = fastPut(7, 1, 'a')
-    driven.driver.hold(fastPut(7, 1, 'a'), 1, new Client())
+    driven.driver.hold(fastPut(7, 1, 'a'), undefined, () => {})
     await driven.clock.settle()
     await driven.clock.advance(1000)
-    const notes = new HeartbeatNotes(driven.guard, driven.fastWrites)
+    const notes = new HeartbeatNotes({
+      spaceGuard: driven.guard,
+      fastWrites: driven.fastWrites,
+      compaction: { hold() {} },
+    })
+    const withNotes = (...messages: Message[]): Message[] => {
+      notes.addTo(messages)
+      return messages
+    }
     const to = { from: 'n1', to: 'n2', term: 1 }
     const append = { type: 'appendReply', ...to, success: true, matchIndex: 1, ...NO_CONFLICT } as const
-    assert.deepEqual(notes.addTo([append]), [append])
+    assert.deepEqual(withNotes(append), [append])
     const reply = { type: 'heartbeatReply', ...to, readContext: 0 } as const
-    assert.deepEqual(notes.addTo([reply]), [{ ...reply, held: [data] }])
+    assert.deepEqual(withNotes(reply), [{ ...reply, held: [data] }])
   })
 
   it('holds nothing once it has voted for another leader', async () => {
@@ -104,7 +111,7 @@ describe('a follower', () => {
     ])
     await driven.clock.settle()
     const client = new Client()
-    driven.driver.hold(fastPut(7, 1, 'a'), 1, client)
+    driven.driver.hold(fastPut(7, 1, 'a'), undefined, client.listener(1))
     await driven.clock.settle()
     assert.deepEqual(client.heard, ['1 not held'])
   })
@@ -116,7 +123,7 @@ describe('a leader', () => {
     const driven = await Driven.leading(voters)
     const client = new Client()
     const data = encodeSessionChange({ type: 'open', ttlMs: 0 })
-    driven.driver.write({ id: 0, reply: client, kind: EntryKind.Session, data })
+    driven.driver.write({ request: client.request(0), kind: EntryKind.Session, data })
     await driven.clock.settle()
     await driven.agree()
     client.heard.length = 0
@@ -139,7 +146,7 @@ describe('a leader', () => {
     const { driven, client, session } = await leading()
     driven.log.held = true
     const data = encodeSessionChange({ type: 'close', session })
-    driven.driver.write({ id: 1, reply: client, kind: EntryKind.Session, data })
+    driven.driver.write({ request: client.request(1), kind: EntryKind.Session, data })
     driven.driver.write(client.write(2, session, 'a'))
     await driven.clock.settle()
     driven.log.release()
@@ -151,7 +158,7 @@ describe('a leader', () => {
     const { driven, client, session } = await leading()
     driven.log.held = true
     const { data } = fastPut(session, 1, 'b')
-    driven.driver.write({ id: 1, reply: client, kind: EntryKind.Command, data, changesRights: true })
+    driven.driver.write({ request: client.request(1), kind: EntryKind.Command, data, changesRights: true })
     driven.driver.write(client.write(2, session, 'a'))
     await driven.clock.settle()
     driven.log.release()
@@ -163,7 +170,7 @@ describe('a leader', () => {
     const { driven } = await leading()
     const client = new Client()
     const data = withUser(encodeSessionChange({ type: 'open', ttlMs: 0 }), 'bob')
-    driven.driver.write({ id: 0, reply: client, kind: EntryKind.Session, data })
+    driven.driver.write({ request: client.request(0), kind: EntryKind.Session, data })
     await driven.clock.settle()
     const { session } = client
     // The password of bob has changed meanwhile.
@@ -180,7 +187,7 @@ describe('a leader', () => {
     const operation = { type: 'put', key: Buffer.from('k'), value: Buffer.from('v') } as const
     for (let sequence = 1; sequence <= KV_LIMITS.maxAnswersPerSession; sequence++) {
       const data = encodeCommand({ session, sequence, firstUnacked: 1, operation })
-      driven.driver.write({ id: sequence, reply: client, kind: EntryKind.Command, data })
+      driven.driver.write({ request: client.request(sequence), kind: EntryKind.Command, data })
       if (sequence % 50 === 0) await driven.clock.settle()
     }
     await driven.clock.settle()
@@ -195,7 +202,7 @@ describe('a leader', () => {
     driven.driver.write(client.write(1, session, 'a'))
     await driven.clock.settle()
     assert.deepEqual(client.heard, ['1 held'])
-    const call = { id: 2, reply: client, keys: [], revision: 0 }
+    const call = { keys: [], revision: 0, consistency: 'linearizable' } as const
     const leases = { leases: [7n], keys: true, renew: false }
     const range = { ...WHOLE_RANGE, from: Buffer.alloc(0), to: undefined }
     assert.ok(driven.fastWrites.entryBefore({ ...call, leases }) > 0)

@@ -1,16 +1,17 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { RetentionPolicy } from '../../src/kv/history/retention.ts'
-import type { KeyEntry, PastRead, StateMachine } from '../../src/kv/types.ts'
+import type { PastRead, StateMachine } from '../../src/kv/types.ts'
 import {
   COMPACTION_INTERVAL_MS,
   HOLD_MS,
   CompactionSchedule,
 } from '../../src/replica/state/compaction-schedule.ts'
 import { LongReads } from '../../src/replica/reads.ts'
-import type { PendingRead, Reply } from '../../src/replica/pending.ts'
+import type { PendingRead } from '../../src/replica/pending.ts'
 import { tooBusy } from '../../src/replica/refusals.ts'
 import { type ErrorDetail, refusal } from '../../src/wire/error-detail.ts'
+import type { ReadAnswer } from '../../src/wire/reads.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { Driven, RecordedWrite } from './support/driven.ts'
 
@@ -36,26 +37,17 @@ class SlowRead implements PastRead {
 }
 
 /** A read at revision 7, and what became of it. */
-class Call implements PendingRead, Reply {
-  readonly id = 1
-  readonly reply = this
-  readonly user = undefined
-  readonly congested = false
-  readonly keys = []
-  readonly revision = 7
+class Call implements PendingRead {
+  readonly body = { keys: [], revision: 7, consistency: 'linearizable' } as const
   readonly answers: (number | ErrorDetail)[] = []
 
-  written(): void {
-    assert.fail('it is a read')
-  }
-
-  found(_id: number, revision: number, entries: readonly (KeyEntry | undefined)[]): void {
-    assert.equal(entries.length, 0)
+  succeed({ revision, entries }: ReadAnswer): void {
+    assert.deepEqual(entries, [])
     this.answers.push(revision)
   }
 
-  refused(_id: number, detail: ErrorDetail): void {
-    this.answers.push(detail)
+  fail(error: ErrorDetail): void {
+    this.answers.push(error)
   }
 }
 
@@ -91,7 +83,7 @@ describe('reads of the past', () => {
     const order: string[] = []
     const begin = (name: string, pieces: number): void => {
       const reply = new Call()
-      reply.found = () => void order.push(name)
+      reply.succeed = () => void order.push(name)
       reads.begin(new SlowRead(pieces), reply)
     }
     begin('long', 40)

@@ -41,16 +41,11 @@ class Leader {
 
   ask(lease: bigint | bigint[], renew: boolean, keys = false): void {
     const call: PendingRead = {
-      ...{ id: 0, keys: [], revision: 0 },
-      reply: {
-        user: undefined,
-        congested: false,
-        written: () => assert.fail('it is no write'),
-        found: (_id, _revision, _entries, rest) => void this.answers.push(rest!.leases!),
-        refused: (_id, { code, message }) => {
-          this.reason = message
-          this.answers.push(code)
-        },
+      body: { keys: [], revision: 0, consistency: 'linearizable' },
+      succeed: ({ rest }) => void this.answers.push(rest!.leases!),
+      fail: ({ code, message }) => {
+        this.reason = message
+        this.answers.push(code)
       },
     }
     this.keeper.answer(call, { leases: [lease].flat(), renew, keys })
@@ -63,9 +58,9 @@ class Leader {
       this.clock.pass(50)
       entries.push(...this.keeper.due())
     }
-    return entries.map(({ kind, data, reply }) => () => {
+    return entries.map(({ kind, data, request }) => () => {
       const result = this.replica.machine.apply(this.replica.log.add(kind, data))
-      reply.written(0, succeeded(result))
+      request!.succeed(succeeded(result))
     })
   }
 
@@ -140,7 +135,7 @@ describe('the leader and its leases', () => {
     const [expiry] = leader.keeper.due()
     leader.ask(7n, true)
     leader.status = { ...leader.status, role: 'follower' }
-    expiry!.reply.refused(0, leadershipLost('over'))
+    expiry!.request!.fail(leadershipLost('over'))
     leader.ask(7n, true)
     assert.deepEqual(leader.answers, ['NOT_LEADER', 'NOT_LEADER'])
     assert.deepEqual(leader.pass(TTL), [])

@@ -1,19 +1,14 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Heartbeat } from '../../src/raft/messages.ts'
-import { NOBODY, type PendingRead } from '../../src/replica/pending.ts'
-import { Store } from '../../src/replica/store.ts'
+import type { ReadRequest } from '../../src/wire/reads.ts'
 import { WHOLE_RANGE } from '../../src/wire/range.ts'
-import { Driven, RecordedRead } from './support/driven.ts'
-
-class LeaseRead extends RecordedRead {
-  readonly underLease = true
-}
+import { Driven, IGNORED, RecordedRead } from './support/driven.ts'
 
 /** Reads under the lease. Returns the read and the heartbeats that it gave rise to. */
 async function read(driven: Driven): Promise<{ answered: boolean; sent: Heartbeat[] }> {
   driven.takeSent()
-  const call = new LeaseRead('k')
+  const call = new RecordedRead('k', undefined, 'lease')
   driven.driver.read(call)
   await driven.clock.settle()
   const sent = driven.takeSent().filter((message) => message.type === 'heartbeat')
@@ -50,32 +45,25 @@ describe('a read under the lease', () => {
     const late = await read(driven)
     assert.deepEqual([late.answered, new Set(late.sent.map(({ to }) => to)).size], [false, 2])
   })
-})
 
-describe('the entrance', () => {
-  it('lets the lease be enough for keys and ranges if the client says so, but never for leases of keys', () => {
-    const asked: PendingRead[] = []
-    const never = (): void => assert.fail('only reads that have to be confirmed are asked for')
-    const replication = {
-      read: (call: PendingRead) => void asked.push(call),
-      write: never,
-      readApplied: never,
-      hold: never,
-    }
-    const store = new Store(replication, { maxKeyBytes: 10, maxValueBytes: 10, maxRequestBytes: 100 })
+  it('is enough for keys and ranges if the client says so, but never for leases of keys', async () => {
+    const driven = await Driven.leading(['n1', 'n2', 'n3'])
+    await promise(driven, (await read(driven)).sent[0]!)
     const keys = [Buffer.from('k')]
-    const leases = { leases: [1n], renew: true, keys: false }
+    const bodies: Omit<ReadRequest, 'consistency'>[] = [
+      { keys, revision: 0 },
+      { keys: [...keys, ...keys], revision: 1 },
+      { keys: [], range: { ...WHOLE_RANGE, from: keys[0]!, to: undefined }, revision: 0 },
+      { keys: [], leases: { leases: [1n], renew: true, keys: false }, revision: 0 },
+    ]
+    const served: string[] = []
     for (const consistency of ['lease', 'linearizable'] as const) {
-      store.read({ keys, consistency, revision: 0 }, 1, NOBODY)
-      store.read({ keys: [...keys, ...keys], consistency, revision: 3 }, 1, NOBODY)
-      store.read(
-        { keys: [], range: { ...WHOLE_RANGE, from: keys[0]!, to: undefined }, consistency, revision: 0 },
-        1,
-        NOBODY,
-      )
-      store.read({ keys: [], leases, consistency, revision: 0 }, 1, NOBODY)
+      for (const [i, body] of bodies.entries()) {
+        const succeed = (): void => void served.push(`${consistency} ${i}`)
+        driven.driver.read({ ...IGNORED, body: { ...body, consistency }, succeed })
+      }
     }
-    const enough = asked.map(({ underLease }) => underLease)
-    assert.deepEqual(enough, [true, true, true, false, false, false, false, false])
+    await driven.clock.settle()
+    assert.deepEqual(served.sort(), ['lease 0', 'lease 1', 'lease 2'])
   })
 })

@@ -71,13 +71,13 @@ describe('a write of many pairs', () => {
       key: Buffer.from(`${i}`),
       value: Buffer.from('v'),
     }))
-    store.write({ session: 0, sequence: 0, firstUnacked: 0, operation: { type: 'putMany', puts } }, 1, {
-      user: undefined,
-      congested: false,
-      written: never,
-      found: never,
-      refused: (_id, detail) => void refused.push(detail),
-    })
+    store.write(
+      { session: 0, sequence: 0, firstUnacked: 0, operation: { type: 'putMany', puts } },
+      {
+        succeed: never,
+        fail: (error) => void refused.push(error),
+      },
+    )
     return { proposed, refused }
   }
 

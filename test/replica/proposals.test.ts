@@ -22,14 +22,9 @@ function call(name: string, ended: string[], bytes = 10, session?: number): Pend
     kind: EntryKind.Command,
     data: new Uint8Array(bytes),
     session,
-    id: 1,
-    reply: {
-      user: undefined,
-      congested: false,
-      written: (_id, { revision }) => void ended.push(`${name}: revision ${revision}`),
-      found: () => assert.fail('it is a write'),
-      refused: (_id, { notExecuted }) =>
-        void ended.push(`${name}: ${notExecuted ? 'not executed' : 'unknown'}`),
+    request: {
+      succeed: ({ revision }) => void ended.push(`${name}: revision ${revision}`),
+      fail: ({ notExecuted }) => void ended.push(`${name}: ${notExecuted ? 'not executed' : 'unknown'}`),
     },
   }
 }

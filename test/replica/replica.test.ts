@@ -84,7 +84,7 @@ class Fixture {
     const fixture = await Fixture.start('n1=127.0.0.1:8001')
     await fixture.clock.advance(3000)
     const write = new RecordedWrite('k')
-    fixture.replica.store.write(decodeCommand(write.data), write.id, write)
+    fixture.replica.store.write(decodeCommand(write.data), write)
     await fixture.clock.settle()
     assert.ok(write.succeeded, JSON.stringify(write.answers))
     return fixture
@@ -153,6 +153,7 @@ describe('a term that no cluster can have reached', () => {
   const TYPES = [
     ...(['vote', 'preVote', 'voteReply', 'preVoteReply'] as const),
     ...(['append', 'appendReply', 'heartbeat', 'heartbeatReply', 'timeoutNow'] as const),
+    ...(['readIndex', 'readIndexReply'] as const),
   ]
 
   it('is refused in every message and with a snapshot, and nothing of it is kept', async () => {

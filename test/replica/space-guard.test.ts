@@ -2,12 +2,12 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { pino } from 'pino'
 import { Store } from '../../src/replica/store.ts'
-import { NOBODY, type PendingWrite } from '../../src/replica/pending.ts'
+import type { PendingWrite } from '../../src/replica/pending.ts'
 import { lowSpace } from '../../src/replica/refusals.ts'
 import { SpaceGuard } from '../../src/replica/health/disk-space.ts'
 import type { Operation } from '../../src/wire/types.ts'
 import { ManualClock } from '../support/manual-clock.ts'
-import { Driven, RecordedRead, RecordedWrite } from './support/driven.ts'
+import { Driven, IGNORED, RecordedRead, RecordedWrite } from './support/driven.ts'
 
 const LIMIT = 1000
 
@@ -181,11 +181,11 @@ describe('low on space', () => {
       { type: 'delete', key },
     ]
     for (const operation of operations) {
-      store.write({ session: 0, sequence: 0, firstUnacked: 0, operation }, 0, NOBODY)
+      store.write({ session: 0, sequence: 0, firstUnacked: 0, operation }, IGNORED)
     }
-    store.changeSession({ type: 'open', ttlMs: 0 }, 0, NOBODY)
+    store.changeSession({ type: 'open', ttlMs: 0 }, IGNORED)
     assert.deepEqual(
-      calls.map(({ takesSpace }) => takesSpace),
+      calls.map(({ takesSpace = false }) => takesSpace),
       [true, true, true, false, false],
     )
   })

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { Reply, PendingWrite } from '../../src/replica/pending.ts'
+import type { Pending, PendingWrite } from '../../src/replica/pending.ts'
 import { Store } from '../../src/replica/store.ts'
 import { decodeCommand, encodeCommand } from '../../src/wire/command.ts'
 import { MAX_FAST_BYTES } from '../../src/wire/fast-writes.ts'
@@ -12,16 +12,14 @@ const LIMITS = { maxKeyBytes: 1024, maxValueBytes: 1 << 20, maxRequestBytes: 1 <
 /** What becomes of a command that says that it is fast: "written", "written fast", or why it is refused. */
 function outcomeOf(operation: Operation, session = 7): string {
   const heard: string[] = []
-  const reply: Reply = {
-    ...{ user: undefined, congested: false },
-    written: () => assert.fail('nothing is written here'),
-    found: () => assert.fail('nothing is read here'),
-    refused: (_id, { message }) => void heard.push(message),
+  const request: Pending<unknown> = {
+    succeed: () => assert.fail('nothing is written here'),
+    fail: ({ message }) => void heard.push(message),
   }
   const never = (): void => assert.fail('only writes come here')
   const write = ({ fast }: PendingWrite): void => void heard.push(fast ? 'written fast' : 'written')
   const store = new Store({ write, read: never, readApplied: never, hold: never }, LIMITS)
-  store.write({ session, sequence: 1, firstUnacked: 1, operation, fast: true }, 1, reply)
+  store.write({ session, sequence: 1, firstUnacked: 1, operation, fast: true }, request)
   assert.equal(heard.length, 1)
   return heard[0]!
 }
@@ -39,12 +37,12 @@ describe('the store of a node', () => {
       const logged: Uint8Array[] = []
       const never = (): void => assert.fail('only writes come here')
       const write = ({ data }: PendingWrite): void => void logged.push(data)
-      const reply: Reply = { user: undefined, congested: false, written: never, found: never, refused: never }
+      const request = { succeed: never, fail: never }
       const store = new Store({ write, read: never, readApplied: never, hold: never }, LIMITS)
       // Field 1 is a number. Some releases skip it as bytes, others refuse it after the operation.
       for (const added of ['', '0a00', 'fa0f03616263']) {
         const given = Buffer.concat([exact, Buffer.from(added, 'hex')])
-        store.write(decodeCommand(given), 1, reply, given)
+        store.write(decodeCommand(given), request, given)
       }
       assert.deepEqual(
         logged.map((data) => Buffer.from(data)),
@@ -66,12 +64,13 @@ describe('the store of a node', () => {
       const heard: (Operation | string)[] = []
       const never = (): void => assert.fail('only writes come here')
       const write = ({ data }: PendingWrite): void => void heard.push(decodeCommand(data).operation)
-      const reply: Reply = {
-        ...{ user: 'ann', congested: false, written: never, found: never },
-        refused: (_id, { message }) => void heard.push(message),
+      const request: Pending<unknown> = {
+        user: 'ann',
+        succeed: never,
+        fail: ({ message }) => void heard.push(message),
       }
       const store = new Store({ write, read: never, readApplied: never, hold: never }, LIMITS)
-      store.write({ session: 0, sequence: 0, firstUnacked: 0, operation }, 1, reply)
+      store.write({ session: 0, sequence: 0, firstUnacked: 0, operation }, request)
       return heard[0]!
     }
     const taken: Operation[] = [transaction(8), { type: 'revokeLease', lease: 2n ** 63n - 1n }]
@@ -89,20 +88,20 @@ describe('the store of a node', () => {
     const taken: unknown[] = []
     const refused: string[] = []
     const never = (): void => assert.fail('nothing is answered here')
-    const reply: Reply = {
-      ...{ user: undefined, congested: false, written: never, found: never },
-      refused: (_id, { reason = '' }) => void refused.push(reason),
+    const request: Pending<unknown> = {
+      succeed: never,
+      fail: ({ reason = '' }) => void refused.push(reason),
     }
     const take = (call: unknown): void => void taken.push(call)
     const store = new Store({ write: take, read: take, readApplied: take, hold: never }, LIMITS)
     const read = { keys: [], consistency: 'linearizable', revision: 0 } as const
-    store.read({ ...read, keys: [long] }, 1, reply)
-    store.read({ ...read, range: { ...WHOLE_RANGE, from: long, to: undefined } }, 1, reply)
+    store.read({ ...request, body: { ...read, keys: [long] } })
+    store.read({ ...request, body: { ...read, range: { ...WHOLE_RANGE, from: long, to: undefined } } })
     const header = { session: 0, sequence: 0, firstUnacked: 0 }
-    store.write({ ...header, operation: { type: 'delete', key: long } }, 1, reply)
+    store.write({ ...header, operation: { type: 'delete', key: long } }, request)
     assert.deepEqual([taken.length, refused], [3, []])
-    store.write({ ...header, operation: { type: 'put', key: long, value: key } }, 1, reply)
-    store.read({ ...read, keys: [Buffer.alloc(LIMITS.maxRequestBytes + 1)] }, 1, reply)
+    store.write({ ...header, operation: { type: 'put', key: long, value: key } }, request)
+    store.read({ ...request, body: { ...read, keys: [Buffer.alloc(LIMITS.maxRequestBytes + 1)] } })
     assert.deepEqual([taken.length, refused], [3, ['REQUEST_TOO_LARGE', 'REQUEST_TOO_LARGE']])
   })
 

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { readIndexReply } from '../raft/support/messages.ts'
 import { Driven, RecordedRead, RecordedWrite, TICK_MS } from './support/driven.ts'
 
 const THREE = ['n1', 'n2', 'n3']
@@ -47,7 +48,9 @@ describe('requests that come to a leader that transfers its leadership', () => {
     await driven.receive({ type: 'heartbeat', from: 'n2', to: 'n1', term, leaderCommit: 0, readContext: 0 })
     const { code, notExecuted, leader } = write.failure!
     assert.deepEqual([code, notExecuted, leader?.id], ['NOT_LEADER', true, 'n2'])
-    assert.deepEqual([early.code, late.code], ['NOT_LEADER', 'NOT_LEADER'])
+    const { context } = driven.takeSent().findLast((sent) => sent.type === 'readIndex')!
+    await driven.receive(readIndexReply({ term, context, index: 1 }))
+    assert.deepEqual([early.answers, late.answers], [[undefined], [undefined]], 'reads are served here')
   })
 
   it('wait for it, too, if this node hears of the next term before it is asked for its vote', async () => {

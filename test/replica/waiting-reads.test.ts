@@ -43,30 +43,27 @@ class Stage {
   call(name: string, milliseconds: number, error?: Error, revision = 0): PendingRead {
     const { clock, log } = this
     return {
-      id: 3,
-      revision,
-      get keys() {
-        clock.spend(milliseconds)
-        if (error !== undefined) throw error
-        return [Buffer.from('k')]
-      },
-      reply: {
-        user: undefined,
-        congested: false,
-        written: () => assert.fail('it is a read'),
-        found(id, at, entries) {
-          assert.deepEqual([id, at, entries], [3, 7, [undefined]])
-          log.push(name)
+      body: {
+        consistency: 'linearizable',
+        revision,
+        get keys() {
+          clock.spend(milliseconds)
+          if (error !== undefined) throw error
+          return [Buffer.from('k')]
         },
-        refused: (_id, { message }) => void log.push(`${name}: ${message}`),
       },
+      succeed(answer) {
+        assert.deepEqual(answer, { revision: 7, entries: [undefined] })
+        log.push(name)
+      },
+      fail: ({ message }) => void log.push(`${name}: ${message}`),
     }
   }
 
   /** A round that a majority has confirmed. */
   confirmed(...calls: PendingRead[]): void {
     for (const call of calls) this.reads.add(call)
-    this.reads.confirmed(this.reads.begin())
+    this.reads.confirmed(this.reads.begin()[0]!)
   }
 
   /** What happened since this was asked last. */

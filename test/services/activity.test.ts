@@ -1,15 +1,14 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Durations } from '../../src/clock.ts'
-import type { Reply } from '../../src/replica/pending.ts'
-import { RequestMeter } from '../../src/replica/request-meter.ts'
+import { RequestMeter } from '../../src/services/request-meter.ts'
 import { ActivityRecorder } from '../../src/services/activity.ts'
 import { invalid } from '../../src/wire/error-detail.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
 function recording() {
   const clock = new ManualClock()
-  const meter = new RequestMeter(clock)
+  const meter = new RequestMeter()
   const syncs = new Durations()
   const recorder = new ActivityRecorder(meter, syncs, clock)
   const after = (seconds: number) => {
@@ -22,8 +21,7 @@ function recording() {
 describe('the activity of a node', () => {
   it('has the growth of the counters of the metrics in each second', () => {
     const { meter, after } = recording()
-    for (const method of ['Get', 'Range', 'Put', 'Delete', 'Transaction'] as const)
-      meter.count(method, {} as Reply)
+    for (const method of ['Get', 'Range', 'Put', 'Delete', 'Transaction'] as const) meter.count(method)
     meter.failed(invalid('no'))
     const { readsPerSecond, writesPerSecond, failuresPerSecond } = after(1)
     assert.deepEqual([readsPerSecond, writesPerSecond, failuresPerSecond], [2, 3, 1])

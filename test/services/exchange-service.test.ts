@@ -1,13 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { systemClock } from '../../src/clock.ts'
 import type { LeaderHint } from '../../src/errors.ts'
 import type { IncomingListener, IncomingStream } from '../../src/rpc/message-stream.ts'
-import { ExchangeService } from '../../src/services/exchange-service.ts'
-import type { Store } from '../../src/replica/store.ts'
-import type { Reply } from '../../src/replica/pending.ts'
+import type { PendingRead } from '../../src/replica/pending.ts'
 import { decodeServerFrame, encodeClientFrame, encodeClientHello } from '../../src/wire/frames.ts'
-import { TestLog } from './support/applied.ts'
+import { CLUSTER, exchangesOf } from './support/router.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
 /** A client, which reads nothing where it is `full`. */
@@ -37,19 +34,10 @@ class Client implements IncomingStream {
 }
 
 describe('the service of Exchange streams', () => {
-  const clusterId = Buffer.from('cluster')
-  const host = {
-    ...{ id: 'n1', store: {} as Store, applied: new TestLog(), clock: systemClock() },
-    leader: () => undefined,
-    members: () => [],
-    cluster: () => ({ clusterId, ancestors: [] }),
-    callers: { userOf: () => undefined, hasToken: () => false },
-    dialLeader: () => assert.fail('nobody leads'),
-  }
-  const hello = encodeClientHello({ protocolMin: 1, protocolMax: 1, forward: false, clusterId })
+  const hello = encodeClientHello({ protocolMin: 1, protocolMax: 1, forward: false, clusterId: CLUSTER })
 
   it('drops a client that reads nothing, and keeps nothing of it', () => {
-    const service = new ExchangeService(host)
+    const service = exchangesOf({})
     const [reader, idler] = [new Client(), new Client(true)]
     for (const client of [reader, idler]) {
       service.handle(client)
@@ -62,7 +50,7 @@ describe('the service of Exchange streams', () => {
   it('names the clusters that its own one continues', () => {
     const ancestors = Array.from({ length: 3 }, (_, i) => Buffer.from([i]))
     const client = new Client()
-    new ExchangeService({ ...host, cluster: () => ({ clusterId, ancestors }) }).handle(client)
+    exchangesOf({ ancestors }).handle(client)
     client.listener.message(hello)
     const named = decodeServerFrame(client.frames[0]!).hello!.ancestors
     assert.deepEqual(
@@ -81,11 +69,8 @@ describe('the service of Exchange streams', () => {
 
     function serving(leader: () => LeaderHint | undefined = () => undefined) {
       const clock = new ManualClock()
-      const replies: Reply[] = []
-      const store = {
-        read: (_: unknown, _id: number, reply: Reply) => replies.push(reply),
-      } as unknown as Store
-      const service = new ExchangeService({ ...host, clock, store, leader })
+      const replies: PendingRead[] = []
+      const service = exchangesOf({ clock, leader, store: { read: (request) => void replies.push(request) } })
       const client = new Client()
       service.handle(client)
       client.listener.message(hello)
@@ -99,7 +84,7 @@ describe('the service of Exchange streams', () => {
       await clock.advance(1000)
       assert.equal(client.frames.length, 6)
       assert.ok(client.frames.every(({ length }) => length === 0))
-      replies[0]!.found(1, 1, [undefined])
+      replies[0]!.succeed({ revision: 1, entries: [undefined] })
       await clock.advance(1000)
       assert.equal(client.frames.length, 7)
       assert.equal(clock.timerCount, 0)

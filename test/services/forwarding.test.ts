@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { afterEach, describe, it } from 'node:test'
 import { Client, credentials, type ServiceError } from '@grpc/grpc-js'
-import { systemClock } from '../../src/clock.ts'
-import { Forwarder } from '../../src/services/forwarder.ts'
+import { Channel } from '../../src/rpc/channel.ts'
+import { PeerChannels } from '../../src/services/peer-channels.ts'
 import { Store } from '../../src/replica/store.ts'
-import type { PendingWrite } from '../../src/replica/pending.ts'
+import type { PendingRead, PendingWrite } from '../../src/replica/pending.ts'
 import { KV_METHODS } from '../../src/services/kv-methods.ts'
-import type { LeaderMethod, Ways } from '../../src/services/routed-request.ts'
+import type { Method } from '../../src/services/request.ts'
 import { unaryHandlers } from '../../src/services/unary-service.ts'
 import type { ServerOptions } from '../../src/rpc/server.ts'
 import type { UnaryCall } from '../../src/rpc/unary-call.ts'
@@ -19,6 +19,7 @@ import { putRequest } from '../../src/wire/unary/writes.ts'
 import { testServer } from '../rpc/support.ts'
 import { until } from '../support/until.ts'
 import { TestLog } from './support/applied.ts'
+import { routerOf } from './support/router.ts'
 
 /** A message without fields. */
 const EMPTY = { encode: () => Buffer.alloc(0), decode: () => ({}) }
@@ -34,6 +35,10 @@ afterEach(() => {
 /** Shows that this is node a. */
 const AS_NODE = { headers: { [NODE_HEADER]: nodeHeaderOf({ id: 'a', incarnation: 7 }) } }
 
+function channelsTo(peers: Map<string, string>): PeerChannels {
+  return new PeerChannels({ others: peers }, (address) => new Channel(address, AS_NODE))
+}
+
 /**
  * A node that takes writes as `write` says, and passes on to `peers` what it refuses with their name.
  * @param more what else is said of its port
@@ -41,19 +46,17 @@ const AS_NODE = { headers: { [NODE_HEADER]: nodeHeaderOf({ id: 'a', incarnation:
 async function listen(
   write: (call: PendingWrite) => void,
   peers: Map<string, string>,
-  forwarder = new Forwarder({ others: peers }, AS_NODE),
+  channels = channelsTo(peers),
   more: Partial<ServerOptions> = {},
   applied = new TestLog(),
 ): Promise<string> {
   const never = (): void => assert.fail('nobody reads here')
   const store = new Store({ write, read: never, readApplied: never, hold: never }, LIMITS)
-  const callers = { userOf: () => undefined, hasToken: () => false }
   const server = testServer({ maxRequestBytes: LIMITS.maxRequestBytes, ...more })
-  const ways = { store, applied, callers, forwarder, clock: systemClock() }
-  server.answerCalls(unaryHandlers(ways, [KV_METHODS.Put]))
+  server.answerCalls(unaryHandlers(routerOf({ store, applied, channels }), applied, [KV_METHODS.Put]))
   closing.push(() => {
     server.destroy()
-    forwarder.close()
+    channels.close()
   })
   return `127.0.0.1:${await server.listen('127.0.0.1', 0)}`
 }
@@ -61,7 +64,7 @@ async function listen(
 function refusesFor(leader: string): (call: PendingWrite) => void {
   const hint = { id: leader, clientAddress: '', term: 1 }
   return (call) =>
-    call.reply.refused(call.id, {
+    call.request!.fail({
       code: 'NOT_LEADER',
       message: `${leader} leads`,
       notExecuted: true,
@@ -96,7 +99,7 @@ describe('a request that a follower passes on', () => {
         // A loop must end, or it takes the machine with it.
         if (asked.length < 10) refusesFor(other)(call)
         else
-          call.reply.refused(call.id, {
+          call.request!.fail({
             code: 'UNAVAILABLE',
             message: 'a loop',
             notExecuted: true,
@@ -122,13 +125,13 @@ describe('a request that a follower passes on', () => {
     const peers = new Map<string, string>()
     const old = (call: PendingWrite): void => {
       asked.push('b')
-      call.reply.refused(call.id, refusal('a', 2))
+      call.request!.fail(refusal('a', 2))
     }
     peers.set('b', await listen(old, peers, undefined, { forwarded: true }))
     const successor = (call: PendingWrite): void => {
       asked.push('a')
       const last: ErrorDetail = { code: 'ABORTED', message: 'here', notExecuted: true, leader: undefined }
-      call.reply.refused(call.id, asked.length === 1 ? refusal('b', 1) : last)
+      call.request!.fail(asked.length === 1 ? refusal('b', 1) : last)
     }
     assert.equal((await put(await listen(successor, peers))).message, 'here')
     assert.deepEqual(asked, ['a', 'b', 'a'])
@@ -147,7 +150,7 @@ describe('a request that a follower passes on', () => {
       refusalOf: (headers, guest) => peersOnly.refusalOf(headers, guest),
       forwarded: true,
     }
-    const leader = await listen((call) => call.reply.refused(call.id, full), new Map(), undefined, port)
+    const leader = await listen((call) => call.request!.fail(full), new Map(), undefined, port)
     const follower = await listen(refusesFor('b'), new Map([['b', leader]]))
     const answers = [await put(leader), await put(follower)]
     known.set('a', 8)
@@ -166,10 +169,11 @@ describe('a request that a follower passes on', () => {
   })
 
   it('is answered when this node has applied what it has changed', async () => {
-    const forwarded: PendingWrite['forwarded'][] = []
+    const forwarded: (boolean | undefined)[] = []
     const changes = (call: PendingWrite): void => {
-      forwarded.push(call.forwarded)
-      call.reply.written(call.id, { revision: 9, succeeded: true, current: undefined, session: 0 })
+      forwarded.push(call.request!.needsCommitNews)
+      call.request!.index = 7
+      call.request!.succeed({ revision: 9, succeeded: true, current: undefined, session: 0 })
     }
     const port = { forwarded: true }
     const leader = await listen(changes, new Map(), undefined, port, new TestLog(7))
@@ -188,11 +192,10 @@ describe('a request that a follower passes on', () => {
   })
 
   it('does not wait for this node if it has written nothing', async () => {
-    const method: LeaderMethod<object, object> = {
-      ...{ path: transferMethod.path, request: EMPTY, response: EMPTY, isRead: false },
-      ask: (_request, reply) => reply.answered({}),
+    const method: Method<object, object> = {
+      ...{ path: transferMethod.path, request: EMPTY, response: EMPTY, kind: 'other' as const },
+      execute: (request) => request.succeed({}),
     }
-    const ways = { applied: new TestLog(7), callers: { userOf: () => undefined, hasToken: () => false } }
     const answers: (Buffer | undefined)[] = []
     const call = {
       ...{
@@ -206,7 +209,7 @@ describe('a request that a follower passes on', () => {
       fail: () => assert.fail('it is answered'),
       whenCancelled: () => {},
     }
-    unaryHandlers(ways as unknown as Ways, [method]).get(method.path)!(call)
+    unaryHandlers(routerOf({}), new TestLog(7), [method]).get(method.path)!(call)
     assert.deepEqual(answers, [undefined])
   })
 
@@ -214,7 +217,7 @@ describe('a request that a follower passes on', () => {
     const arrived: Uint8Array[] = []
     const takes = (call: PendingWrite): void => {
       arrived.push(call.data)
-      call.reply.refused(call.id, {
+      call.request!.fail({
         code: 'RESOURCE_EXHAUSTED',
         message: 'full',
         notExecuted: true,
@@ -257,16 +260,13 @@ describe('a request that a follower passes on', () => {
   })
 
   it('is refused if its client has many unread answers, unless it writes', () => {
-    const refused = (call: Pick<PendingWrite, 'id' | 'reply'>): void => refusesFor('b')(call as PendingWrite)
-    const store = new Store({ write: refused, read: refused, readApplied: refused, hold: () => {} }, LIMITS)
+    const write = refusesFor('b')
+    const read = (request: PendingRead): void => write({ request } as unknown as PendingWrite)
+    const store = new Store({ write, read, readApplied: read, hold: () => {} }, LIMITS)
     const asked: string[] = []
-    const forwarder = new Forwarder({ others: new Map() }, AS_NODE)
-    closing.push(() => forwarder.close())
-    const callers = { userOf: () => undefined, hasToken: () => false }
-    const handlers = unaryHandlers(
-      { store, applied: new TestLog(), callers, forwarder, clock: systemClock() },
-      Object.values(KV_METHODS),
-    )
+    const channels = channelsTo(new Map())
+    closing.push(() => channels.close())
+    const handlers = unaryHandlers(routerOf({ store, channels }), new TestLog(), Object.values(KV_METHODS))
     const key = Buffer.from('\x0a\x01k')
     const lease = Buffer.from('\x08\x01')
     const requests = { Get: key, GetMany: key, Range: '', Rights: '', KeepLeaseAlive: lease, Put: key }
@@ -288,11 +288,11 @@ describe('a request that a follower passes on', () => {
   it('is not waited for once the transport has lost the leader, and the next one takes a new connection', async () => {
     const silent: PendingWrite[] = []
     const peers = new Map<string, string>()
-    const forwarder = new Forwarder({ others: peers }, AS_NODE)
+    const channels = channelsTo(peers)
     const takes = (call: PendingWrite): void => {
-      if (silent.push(call) === 1) forwarder.lost('b')
+      if (silent.push(call) === 1) channels.lost('b')
       else
-        call.reply.refused(call.id, {
+        call.request!.fail({
           code: 'RESOURCE_EXHAUSTED',
           message: 'full',
           notExecuted: true,
@@ -300,7 +300,7 @@ describe('a request that a follower passes on', () => {
         })
     }
     peers.set('b', await listen(takes, new Map()))
-    const follower = await listen(refusesFor('b'), peers, forwarder)
+    const follower = await listen(refusesFor('b'), peers, channels)
     const first = await put(follower)
     assert.deepEqual([first.code, first.notExecuted], ['UNAVAILABLE', false])
     assert.equal((await put(follower)).code, 'RESOURCE_EXHAUSTED')

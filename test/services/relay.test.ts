@@ -1,14 +1,11 @@
 import assert from 'node:assert/strict'
 import { afterEach, describe, it } from 'node:test'
-import { systemClock } from '../../src/clock.ts'
+import { Channel } from '../../src/rpc/channel.ts'
 import { DialedStream } from '../../src/rpc/called-stream.ts'
 import { status } from '../../src/rpc/status.ts'
 import type { IncomingStream, StreamStatus } from '../../src/rpc/message-stream.ts'
-import type { Reply } from '../../src/replica/pending.ts'
-import { ExchangeService } from '../../src/services/exchange-service.ts'
-import { Forwarder } from '../../src/services/forwarder.ts'
+import { PeerChannels } from '../../src/services/peer-channels.ts'
 import { tooBusy } from '../../src/replica/refusals.ts'
-import { RequestMeter } from '../../src/replica/request-meter.ts'
 import type { Store } from '../../src/replica/store.ts'
 import { encodeCommand } from '../../src/wire/command.ts'
 import {
@@ -22,8 +19,8 @@ import { exchangeMethod } from '../../src/wire/services.ts'
 import { testServer } from '../rpc/support.ts'
 import { until } from '../support/until.ts'
 import { TestLog } from './support/applied.ts'
+import { CLUSTER, exchangesOf } from './support/router.ts'
 
-const CLUSTER = Buffer.from('cluster')
 const MiB = 1024 * 1024
 const closing: (() => void)[] = []
 
@@ -47,23 +44,17 @@ async function node(
   const value = Buffer.alloc(MiB)
   const key = Buffer.from('k')
   const entry = { key, value, version: 1, createRevision: 1, modRevision: 1, lease: 0n }
-  const read = (_: unknown, request: number, reply: Reply): void =>
-    void setImmediate(() =>
-      reply.congested ? reply.refused(request, tooBusy()) : reply.found(request, 1, [entry]),
-    )
-  const write = (_: unknown, request: number, reply: Reply): void =>
-    reply.written(request, { revision: 9, succeeded: true, current: undefined, session: 0 })
-  const store = { read, write, meter: new RequestMeter() } as unknown as Store
+  const store: Pick<Store, 'read' | 'write'> = {
+    read: (request) =>
+      void setImmediate(() =>
+        request.congested ? request.fail(tooBusy()) : request.succeed({ revision: 1, entries: [entry] }),
+      ),
+    write: (_command, request) =>
+      request.succeed({ revision: 9, succeeded: true, current: undefined, session: 0 }),
+  }
   const leader = { id: 'n1', clientAddress: '', term: 1 }
-  const forwarder = new Forwarder({ others: peers }, {})
-  const service = new ExchangeService({
-    ...{ id, store, applied, clock: systemClock() },
-    leader: () => leader,
-    members: () => [],
-    cluster: () => ({ clusterId: CLUSTER, ancestors: [] }),
-    callers: { userOf: () => undefined, hasToken: () => false },
-    dialLeader: (to, client, listener) => forwarder.exchange(to, client, listener),
-  })
+  const channels = new PeerChannels({ others: peers }, (address) => new Channel(address, {}))
+  const service = exchangesOf({ id, store, applied, channels, leader: () => leader })
   const counts = { opened: 0, over: 0 }
   const handle = (stream: IncomingStream): void => {
     counts.opened++
@@ -78,7 +69,7 @@ async function node(
           listener.closed(why)
         },
       })
-    if (id === leader.id) service.handleForwarded(stream)
+    if (id === leader.id) service.handleRelayed(stream)
     else service.handle(stream)
   }
   const forwarded = id === leader.id
@@ -87,7 +78,7 @@ async function node(
   const port = await server.listen('127.0.0.1', 0)
   const stop = (): void => {
     server.destroy()
-    forwarder.close()
+    channels.close()
   }
   closing.push(stop)
   return { address: `127.0.0.1:${port}`, streams: counts, stop }

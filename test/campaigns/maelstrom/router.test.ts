@@ -101,7 +101,7 @@ describe('the router', () => {
     assert.deepEqual(stage.receivers, ['n2', 'n3'])
     stage.reply({ type: 'forward_refused' })
     stage.leads('n1')
-    stage.writes[0]!.reply.written(0, { revision: 1, succeeded: true, current: undefined, session: 0 })
+    stage.writes[0]!.request!.succeed({ revision: 1, succeeded: true, current: undefined, session: 0 })
     assert.deepEqual(stage.answers, [DONE])
   })
 
@@ -130,7 +130,7 @@ describe('the router', () => {
     assert.equal(stage.answers[0]!.code, MaelstromError.Timeout)
     stage.leads('n1')
     stage.ask()
-    stage.writes[0]!.reply.refused(0, { ...SENT_BACK, notExecuted: false })
+    stage.writes[0]!.request!.fail({ ...SENT_BACK, notExecuted: false })
     assert.equal(stage.answers[1]!.code, MaelstromError.Crash)
     assert.equal(stage.writes.length, 1)
   })
@@ -138,7 +138,7 @@ describe('the router', () => {
   it('sends back what others ask of it while it does not lead', () => {
     const stage = new Stage()
     stage.router.serve({ type: 'forward', request: WRITE }, (answer) => void stage.answers.push(answer))
-    stage.writes[0]!.reply.refused(0, { ...SENT_BACK, code: 'NOT_LEADER' })
+    stage.writes[0]!.request!.fail({ ...SENT_BACK, code: 'NOT_LEADER' })
     assert.deepEqual(stage.answers, [{ type: 'forward_refused' }])
     assert.deepEqual(stage.sent, [], 'one hop')
   })

@@ -21,6 +21,10 @@ export interface ChaosCounts {
   changes: number
   /** Reads that were served under a lease. */
   leased: number
+  /** Reads that followers and learners served. */
+  followerReads: number
+  /** Cycles in which a core was given several inputs. */
+  cycles: number
 }
 
 export interface ChaosOptions {
@@ -76,6 +80,8 @@ export class Chaos {
       changes: 0,
       transfers: 0,
       leased: 0,
+      followerReads: 0,
+      cycles: 0,
     }
     this.#random = new Random(seed)
     this.#transferDice = new Random(seed)
@@ -92,6 +98,7 @@ export class Chaos {
         stepped: (server, input, output) => {
           if (input.type === 'readIndex' && input.now !== undefined) this.counts.leased += output.reads.length
           this.counts.reads += output.reads.length
+          if (server.view.role !== 'leader') this.counts.followerReads += output.reads.length
           this.counts.fetches += output.fetches.length
           this.counts.terms = Math.max(this.counts.terms, server.view.term)
         },
@@ -148,7 +155,8 @@ export class Chaos {
     if (this.#restlessness > 0 && this.#random.below(1000) < this.#restlessness) this.#changeMembers()
     if (this.#transferDice.below(400) === 0) this.#transferLeadership()
     if (this.#leaseDice?.below(10) === 0) this.#readUnderLease()
-    if (dice < 450) this.#deliver()
+    if (server.up && server.id !== this.#asleep && this.#chance(4)) this.#cycle(server)
+    else if (dice < 450) this.#deliver()
     else if (dice < 470) this.#lose()
     else if (dice < 490) this.#deliver(true)
     else if (dice < 491) this.#breakAnyLink(server.id)
@@ -180,6 +188,36 @@ export class Chaos {
       if (each.up && each.id !== this.#asleep && this.#leaseDice.below(20) > 0)
         each.step({ type: 'tick', now: this.#now })
     }
+  }
+
+  /** Gives a core several inputs in any order, and collects one output. */
+  #cycle(server: ModelServer): void {
+    this.counts.cycles++
+    server.gather(() => {
+      for (let left = 2 + this.#random.below(6); left > 0; left--) {
+        const dice = this.#random.below(100)
+        if (dice < 60) this.#deliverTo(server)
+        else if (dice < 70) this.#disk(server)
+        else if (dice < 80) server.apply()
+        else if (dice < 90) server.give({ type: 'readIndex', id: this.#nextId++ })
+        else this.#tellApplied(server)
+      }
+      if (server.view.role === 'leader' && this.#chance(30)) this.#writeAt(server)
+    })
+  }
+
+  #deliverTo(server: ModelServer): void {
+    const at = this.cluster.pool.findIndex(({ to }) => to === server.id)
+    const message = this.cluster.pool[at]
+    if (message === undefined) return
+    this.#removeAt(at)
+    if (!this.cluster.isCut(message.from, message.to)) server.give({ type: 'message', message })
+  }
+
+  /** Any server says how far it has applied its log, as with the response to a forwarded write. */
+  #tellApplied(server: ModelServer): void {
+    const other = this.#anyServer()
+    if (other.up) server.give({ type: 'committed', term: other.view.term, index: other.machineIndex })
   }
 
   /** And cuts the log, mostly all of it that may go. */
@@ -262,7 +300,10 @@ export class Chaos {
 
   #write(): void {
     const leader = this.#anyLeader()
-    if (leader === undefined) return
+    if (leader !== undefined) this.#writeAt(leader)
+  }
+
+  #writeAt(leader: ModelServer): void {
     const text = `set k${this.#random.below(5)} v${this.#nextId++}`
     this.#waiting.set(text, leader.id)
     leader.propose(command(text))
@@ -277,9 +318,9 @@ export class Chaos {
     this.#anyLeader()?.step({ type: 'reconfigure', changes })
   }
 
-  /** At a leader (of several, any), or where nobody should be asked. */
+  /** At a leader (of several, any), or at any server. */
   #read(): void {
-    const server = this.#chance(90) ? this.#anyLeader() : this.#anyServer()
+    const server = this.#chance(50) ? this.#anyLeader() : this.#anyServer()
     if (server !== undefined && server.id !== this.#asleep) this.#readAt(server)
   }
 

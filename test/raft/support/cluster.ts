@@ -82,6 +82,7 @@ export class Cluster {
         this.invariants.sent(this.server(message.from), message)
         if (!this.isCut(message.from, message.to)) this.pool.push(message)
       },
+      accepted: (server, input) => this.invariants.accepted(server, input),
       stepped: (server, input, output) => {
         observer.stepped?.(server, input, output)
         this.invariants.stepped(server, input, output)

@@ -56,6 +56,10 @@ export class Invariants {
     )
   }
 
+  accepted(server: ModelServer, input: Input): void {
+    if (input.type === 'readIndex') this.#reads.set(`${server.id}:${input.id}`, this.#observed)
+  }
+
   stepped(server: ModelServer, input: Input, output: Output): void {
     this.steps++
     const { id, view, log } = server
@@ -254,7 +258,6 @@ export class Invariants {
    * elected (§6.4.1).
    */
   #checkReads(server: ModelServer, input: Input, output: Output): void {
-    if (input.type === 'readIndex') this.#reads.set(`${server.id}:${input.id}`, this.#observed)
     for (const id of output.refusedReads) this.#endRead(server, id)
     for (const id of output.reads) {
       const needed = this.#endRead(server, id)

@@ -5,6 +5,8 @@ import type {
   Heartbeat,
   HeartbeatReply,
   Message,
+  ReadIndex,
+  ReadIndexReply,
   RequestVote,
   RequestVoteReply,
   TimeoutNow,
@@ -49,6 +51,23 @@ export function preVoteReply(fields: Partial<RequestVoteReply> = {}): RequestVot
 
 export function timeoutNow(fields: Partial<TimeoutNow> = {}): TimeoutNow {
   return { type: 'timeoutNow', from: 'n2', to: 'n1', term: 1, ...fields }
+}
+
+export function readIndex(fields: Partial<ReadIndex> = {}): ReadIndex {
+  return { type: 'readIndex', from: 'n2', to: 'n1', term: 1, context: 1, ...fields }
+}
+
+export function readIndexReply(fields: Partial<ReadIndexReply> = {}): ReadIndexReply {
+  return {
+    type: 'readIndexReply',
+    from: 'n2',
+    to: 'n1',
+    term: 1,
+    context: 1,
+    index: 0,
+    leaderCommit: 0,
+    ...fields,
+  }
 }
 
 /** The AppendEntries among messages. */

@@ -28,9 +28,18 @@ export function describeMessage(message: Message): string {
       return `${what}, leaderCommit ${message.leaderCommit}, reads ${message.readContext}`
     case 'heartbeatReply':
       return `${what}, reads ${message.readContext}`
+    case 'readIndex':
+      return `${what}, request ${requestNumber(message.context)}`
+    case 'readIndexReply':
+      return `${what}, request ${requestNumber(message.context)}, index ${message.index}, leaderCommit ${message.leaderCommit}`
     case 'timeoutNow':
       return what
   }
+}
+
+/** The rest of a context only tells the runs of a server apart. */
+function requestNumber(context: number): number {
+  return context % 2 ** 20
 }
 
 function list(entries: readonly LogEntry[]): string {

@@ -19,6 +19,8 @@ const MESSAGE_TYPES: Readonly<Record<Message['type'], true>> = {
   heartbeat: true,
   heartbeatReply: true,
   timeoutNow: true,
+  readIndex: true,
+  readIndexReply: true,
 }
 
 /** A line of a script that does something. */

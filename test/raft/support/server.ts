@@ -17,7 +17,9 @@ import type { Message } from '../../../src/raft/messages.ts'
 export interface ServerObserver {
   /** A message leaves the server. */
   send(message: Message): void
-  /** The server took a step; `server` shows how it stands after it. */
+  /** The core was given an input. Its output may come only after further ones. */
+  accepted?(server: ModelServer, input: Input): void
+  /** The server took a step, whose last input this is; `server` shows how it stands after it. */
   stepped?(server: ModelServer, input: Input, output: Output): void
   persisted?(server: ModelServer, writes: readonly Write[]): void
   /** The state machine was replaced by a snapshot's. */
@@ -55,6 +57,10 @@ export class ModelServer {
   #directories = 0
   #node: RaftNode | undefined
   #settling = false
+  #starts = 0
+  #isGathering = false
+  /** The last input, if the core's output for it has not been collected. */
+  #uncollected: Input | undefined
 
   constructor(options: RaftOptions, observer: ServerObserver) {
     this.id = options.id
@@ -81,7 +87,8 @@ export class ModelServer {
 
   /** Starts from what is on disk, with the last `tail` entries in memory. */
   start(tail?: number): this {
-    this.#node = new RaftNode(this.options, this.disk.load(tail))
+    const seed = this.options.seed + 100 * this.#starts++
+    this.#node = new RaftNode({ ...this.options, seed }, this.disk.load(tail))
     this.log = [...this.disk.entries]
     this.values = new Map(this.disk.checkpoint.values)
     this.machineIndex = this.disk.checkpoint.applied
@@ -103,7 +110,32 @@ export class ModelServer {
   }
 
   step(input: Input): Output {
-    const output = this.#running().step(input)
+    this.#accept(input)
+    return this.#collect(input)
+  }
+
+  /** Like `step`, but within `gather` the output waits for later inputs, unless the core wants it collected. */
+  give(input: Input): void {
+    if (this.#accept(input) || !this.#isGathering) this.#collect(input)
+  }
+
+  /** Collects one output for all that `run` gives the core, as the driver does in a cycle. */
+  gather(run: () => void): void {
+    this.#isGathering = true
+    run()
+    this.#isGathering = false
+    if (this.#uncollected !== undefined) this.#collect(this.#uncollected)
+  }
+
+  #accept(input: Input): boolean {
+    this.#observer.accepted?.(this, input)
+    this.#uncollected = input
+    return this.#running().accept(input)
+  }
+
+  #collect(input: Input): Output {
+    this.#uncollected = undefined
+    const output = this.#running().ready()
     if (output.write !== undefined) {
       this.log = this.disk.changed(this.log, output.write)
       this.#lastWriteId = output.write.id
@@ -161,7 +193,7 @@ export class ModelServer {
     for (const write of writes) this.disk.store(write)
     this.#observer.persisted?.(this, writes)
     this.#release()
-    this.step({ type: 'persisted', writeId: writes.at(-1)!.id })
+    this.give({ type: 'persisted', writeId: writes.at(-1)!.id })
   }
 
   /** The state machine takes the first `count` entries that wait for it. */
@@ -169,7 +201,7 @@ export class ModelServer {
     const entries = this.pendingApply.splice(0, count)
     if (entries.length === 0) return
     for (const entry of entries) this.#applyEntry(entry)
-    this.step({ type: 'applied', upTo: entries.at(-1)!.index })
+    this.give({ type: 'applied', upTo: entries.at(-1)!.index })
   }
 
   /** Reads from disk what the oldest waiting fetch asks for. */

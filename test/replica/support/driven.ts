@@ -8,7 +8,7 @@ import { RaftNode } from '../../../src/raft/node.ts'
 import { EntryKind, type NodeId } from '../../../src/raft/types.ts'
 import type { RoleStatus, Write } from '../../../src/raft/boundary.ts'
 import type { Message } from '../../../src/raft/messages.ts'
-import type { PendingRead, Reply, PendingWrite } from '../../../src/replica/pending.ts'
+import type { Pending, PendingRead, PendingWrite } from '../../../src/replica/pending.ts'
 import { Checkpointer } from '../../../src/replica/state/checkpointer.ts'
 import { AppliedLog } from '../../../src/replica/applied-log.ts'
 import { Driver, type DriverSettings } from '../../../src/replica/driver.ts'
@@ -23,6 +23,9 @@ import { sealEntries } from '../../../src/wire/entry.ts'
 import type { ErrorDetail } from '../../../src/wire/error-detail.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { Diagnosis } from '../../../src/replica/diagnosis/diagnosis.ts'
+import { ReplicaEvents } from '../../../src/replica/events.ts'
+import { READ_INDEX_FEATURE } from '../../../src/transport/hello.ts'
+import type { ReadAnswer, ReadRequest } from '../../../src/wire/reads.ts'
 import { SlowLog } from '../../../src/replica/diagnosis/slow-log.ts'
 
 export const TICK_MS = 10
@@ -81,12 +84,12 @@ class TestGuard {
   }
 }
 
+/** A request whose outcome is of no interest. */
+export const IGNORED: Pending<unknown> = { succeed() {}, fail() {} }
+
 /** A write and what became of it. */
-export class RecordedWrite implements PendingWrite, Reply {
-  readonly id = 7
-  readonly reply = this
-  readonly user = undefined
-  readonly congested = false
+export class RecordedWrite implements PendingWrite, Pending<CommandResult> {
+  readonly request = this
   readonly kind = EntryKind.Command
   readonly data: Uint8Array
   readonly takesSpace: boolean
@@ -98,18 +101,12 @@ export class RecordedWrite implements PendingWrite, Reply {
     this.data = encodeCommand({ session: 0, sequence: 0, firstUnacked: 0, operation })
   }
 
-  written(id: number, result: CommandResult): void {
-    assert.equal(id, this.id)
+  succeed(result: CommandResult): void {
     this.answers.push(result)
   }
 
-  found(): void {
-    assert.fail('it is a write')
-  }
-
-  refused(id: number, detail: ErrorDetail): void {
-    assert.equal(id, this.id)
-    this.answers.push(detail)
+  fail(error: ErrorDetail): void {
+    this.answers.push(error)
   }
 
   /** How it failed; undefined where it has no answer yet. Fails where it succeeded, or was answered twice. */
@@ -128,39 +125,26 @@ export class RecordedWrite implements PendingWrite, Reply {
 }
 
 /** A read and what became of it. */
-export class RecordedRead implements PendingRead, Reply {
-  readonly id = 8
-  readonly reply = this
-  readonly user = undefined
-  readonly congested = false
-  readonly revision = 0
+export class RecordedRead implements PendingRead {
+  readonly body: ReadRequest
   readonly answers: (string | undefined | ErrorDetail)[] = []
-  readonly #key: string
-  readonly #error: Error | undefined
 
   /** @param error what reading the state fails with */
-  constructor(key: string, error?: Error) {
-    this.#key = key
-    this.#error = error
+  constructor(key: string, error?: Error, consistency: ReadRequest['consistency'] = 'linearizable') {
+    const get = (): Uint8Array => {
+      if (error !== undefined) throw error
+      return Buffer.from(key)
+    }
+    this.body = { consistency, revision: 0, keys: Object.defineProperty<Uint8Array[]>([], 0, { get }) }
   }
 
-  get keys(): readonly Uint8Array[] {
-    if (this.#error !== undefined) throw this.#error
-    return [Buffer.from(this.#key)]
-  }
-
-  written(): void {
-    assert.fail('it is a read')
-  }
-
-  found(id: number, _revision: number, [entry]: readonly (KeyEntry | undefined)[]): void {
-    assert.equal(id, this.id)
+  succeed({ entries }: ReadAnswer): void {
+    const [entry] = entries as readonly (KeyEntry | undefined)[]
     this.answers.push(entry === undefined ? undefined : Buffer.from(entry.value).toString())
   }
 
-  refused(id: number, detail: ErrorDetail): void {
-    assert.equal(id, this.id)
-    this.answers.push(detail)
+  fail(error: ErrorDetail): void {
+    this.answers.push(error)
   }
 
   /** The code that it failed with. */
@@ -181,12 +165,13 @@ export class Driven {
     { write: (line) => void this.lines.push(JSON.parse(line) as Record<string, unknown>) },
   )
   cpuMs = 0
-  readonly diagnosis = new Diagnosis({
-    id: 'n1',
-    clock: this.clock,
-    cpuMs: () => this.cpuMs,
-    log: new SlowLog(this.logger, this.clock, 20),
-  })
+  readonly events = new ReplicaEvents()
+  readonly slowLog = new SlowLog(this.logger, this.clock, 20)
+  readonly diagnosis: Diagnosis
+  /** What all peers know of the additions to the peer protocol. */
+  readonly peerFeatures = new Set([READ_INDEX_FEATURE])
+  /** The revisions that compaction was told to leave for now. */
+  readonly heldRevisions: number[] = []
   readonly #sent: Message[] = []
   readonly statuses: RoleStatus[] = []
   readonly failures: StopError[] = []
@@ -206,6 +191,11 @@ export class Driven {
     settings: object,
   ) {
     this.machine = machine
+    const state = { machine }
+    this.fastWrites = new FastWrites({
+      ...{ id: 'n1', state, records: [], clock: this.clock, overdueMs: 1000 },
+      allowed: () => true,
+    })
     this.#raft = new RaftNode(
       {
         id: 'n1',
@@ -221,6 +211,7 @@ export class Driven {
         seed: 1,
         seal: sealEntries,
         configurationCodec,
+        heldWrites: this.fastWrites,
       },
       {
         hardState: { currentTerm: 0, votedFor: undefined },
@@ -234,11 +225,8 @@ export class Driven {
         applied: 0,
       },
     )
-    const state = { machine }
-    this.fastWrites = new FastWrites({
-      ...{ id: 'n1', state, records: [], clock: this.clock, overdueMs: 1000 },
-      allowed: () => true,
-    })
+    const { events, slowLog: log } = this
+    this.diagnosis = new Diagnosis({ id: 'n1', core: this.#raft, events, log, cpuMs: () => this.cpuMs })
     this.fastWrites.reconfigured(this.#raft.view().configurations)
     const limits = { checkpointIntervalMs: 1000, checkpointBytes: 1024 * 1024 }
     this.driver = new Driver(
@@ -261,7 +249,7 @@ export class Driven {
         },
         clock: this.clock,
         logWrites: new Stopwatch(this.clock),
-        diagnosis: this.diagnosis,
+        events,
         leaderLookup: (id) => `${id}:7001`,
         snapshots: {
           send: async () => undefined,
@@ -269,8 +257,8 @@ export class Driven {
           heldIndex: Infinity,
         },
         installState: async () => {},
-        compaction: { due: () => this.compactTo, hold() {} },
-        peers: { view: () => [] },
+        compaction: { due: () => this.compactTo, hold: (revision) => void this.heldRevisions.push(revision) },
+        peers: { view: () => [], has: (_id, feature) => this.peerFeatures.has(feature) },
         levels: { common: 0, allows: () => true },
         spaceGuard: this.guard,
         members: { changed() {} },

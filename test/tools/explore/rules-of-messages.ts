@@ -42,6 +42,16 @@ function rulesOfType(step: Step, message: Message): Rule[] {
       return rulesOfHeartbeat(step)
     case 'heartbeatReply':
       return rulesOfHeartbeatReply(step, message.from)
+    case 'readIndex':
+      return [ruleOfReadIndex(step)]
+    case 'readIndexReply':
+      return [
+        rule(
+          '§6.4',
+          `The reads that waited for this reply are served once entry ${message.index} is applied here.`,
+        ),
+        ...rulesOfFollowersCommit(step.before, step.after),
+      ]
     case 'timeoutNow':
       return [
         rule(
@@ -232,6 +242,19 @@ export function rulesOfLeadersCommit({ before, after }: Step): Rule[] {
 function majorityIndex({ persistedIndex, followers }: NodeView): LogIndex {
   const held = [persistedIndex, ...followers.map(({ matchIndex }) => matchIndex)].sort((a, b) => b - a)
   return held[Math.floor(held.length / 2)] ?? 0
+}
+
+function ruleOfReadIndex({ after, output }: Step): Rule {
+  if (after.role !== 'leader') return rule('§6.4', 'Only a leader has a read index: the request is ignored.')
+  return output.messages.some(({ type }) => type === 'readIndexReply')
+    ? rule(
+        '§6.4',
+        'The sender still follows, and the two are a majority: the leader replies with its commitIndex at once.',
+      )
+    : rule(
+        '§6.4',
+        "The reply waits until the term's no-op is committed and a majority has confirmed the leader.",
+      )
 }
 
 function rulesOfHeartbeatReply({ output }: Step, from: NodeId): Rule[] {

@@ -13,15 +13,17 @@ export function rulesOf(step: Step): Rule[] {
     rules.push(
       rule(
         '§6.4',
-        'A majority still follows, and what was committed when the read came is applied: it is served, without an entry in the log.',
+        step.after.role !== 'leader'
+          ? "The leader's read index is applied here: the read is served from this server's own state."
+          : 'A majority still follows, and what was committed when the read came is applied: it is served, without an entry in the log.',
       ),
     )
   }
   if (output.refusedReads.length > 0) {
     const who =
       input.type === 'readIndex'
-        ? 'Only a leader can know what is committed'
-        : 'Who no longer leads no longer knows what is committed'
+        ? 'Without a leader, or far behind it, a server cannot get a read index in time'
+        : 'The leader has changed or is silent, or this server lags'
     rules.push(rule('§6.4', `${who}: the read is refused, and its client told to ask elsewhere.`))
   }
   if (output.fetches.length > 0)
@@ -73,6 +75,13 @@ function rulesOfInput(step: Step): Rule[] {
         rule(
           '§3.5',
           'Nothing is left to append: heartbeats tell the followers what is committed since the last message.',
+        ),
+      ]
+    case 'committed':
+      return [
+        rule(
+          '§3.5',
+          "The leader's commitIndex counts only as far as this log is known to match the leader's.",
         ),
       ]
     case 'transferLeadership':
@@ -129,7 +138,22 @@ function rulesOfTick({ before, output, after }: Step): Rule[] {
 }
 
 function rulesOfRead({ after, output }: Step): Rule[] {
-  if (after.role !== 'leader') return []
+  if (output.refusedReads.length > 0) return []
+  if (after.role !== 'leader') {
+    return output.messages.some(({ type }) => type === 'readIndex')
+      ? [
+          rule(
+            '§6.4',
+            'A follower asks its leader for a read index: how far it must apply the log before it reads.',
+          ),
+        ]
+      : [
+          rule(
+            '§6.4',
+            'The request in flight was sent before this read arrived: the read waits for the next one.',
+          ),
+        ]
+  }
   const asks = output.messages.some(({ type }) => type === 'heartbeat')
   if (asks) {
     return [

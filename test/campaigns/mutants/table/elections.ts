@@ -295,8 +295,8 @@ export const ELECTIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/follower.ts',
-        find: `    if (peer !== this.#state.leader || !this.followsLiveLeader()) return\n`,
-        replace: `    if (peer === this.#state.id || !this.followsLiveLeader()) return\n`,
+        find: `    if (peer !== this.#state.leader) return\n`,
+        replace: `    if (peer === this.#state.id) return\n`,
       },
     ],
     caughtBy: tests('raft/link-lost'),

@@ -67,8 +67,8 @@ export const MEMBERS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/voting/quorum.ts',
-        find: `  for (const voter of voters) {`,
-        replace: `  for (const voter of new Set([...voters, ...votes.keys()])) {`,
+        find: `  let missing = 0\n  for (const voter of voters) {`,
+        replace: `  let missing = 0\n  for (const voter of new Set([...voters, ...votes.keys()])) {`,
       },
     ],
     caughtBy: changingModel(3),
@@ -92,10 +92,8 @@ export const MEMBERS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/node.ts',
-        find: `    const { currentTerm } = this.#state
-    if (message.term < currentTerm) {`,
-        replace: `    const { currentTerm, peers } = this.#state
-    if (!peers.includes(message.from) && message.type !== 'append') return
+        find: `    if (message.term < currentTerm) {`,
+        replace: `    if (!this.#state.peers.includes(message.from) && message.type !== 'append') return
     if (message.term < currentTerm) {`,
       },
     ],

@@ -9,8 +9,8 @@ export const READS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/leader.ts',
-        find: `    if (log.termAt(commitIndex) !== currentTerm) return\n`,
-        replace: `    if (log.termAt(commitIndex) === undefined || currentTerm === 0) return\n`,
+        find: `    return log.termAt(commitIndex) === currentTerm\n`,
+        replace: `    return log.termAt(commitIndex) !== undefined && currentTerm > 0\n`,
       },
     ],
     caughtBy: model(3),
@@ -21,8 +21,8 @@ export const READS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/reads.ts',
-        find: `    while (this.#confirmed.length > 0 && this.#confirmed[0]!.index <= lastApplied) {`,
-        replace: `    while (this.#confirmed.length > 0 && lastApplied >= 0) {`,
+        find: `    while (this.#confirmed.length > 0 && this.#confirmed[0]!.index <= state.lastApplied)`,
+        replace: `    while (this.#confirmed.length > 0 && state.lastApplied >= 0)`,
       },
     ],
     caughtBy: model(3),
@@ -57,14 +57,11 @@ export const READS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/reads.ts',
-        find: `    if (this.#underWay !== undefined || this.#waiting.length === 0) return false\n`,
+        find: `  add(id: number): void {\n    this.#waiting.push(id)\n`,
         replace:
-          `    if (this.#underWay !== undefined) {\n` +
-          `      this.#underWay = { ...this.#underWay, ids: [...this.#underWay.ids, ...this.#waiting] }\n` +
-          `      this.#waiting = []\n` +
-          `      return false\n` +
-          `    }\n` +
-          `    if (this.#waiting.length === 0) return false\n`,
+          `  add(id: number): void {\n` +
+          `    if (this.#underWay === undefined) this.#waiting.push(id)\n` +
+          `    else this.#underWay = { ...this.#underWay, ids: [...this.#underWay.ids, id] }\n`,
       },
     ],
     caughtBy: model(3),

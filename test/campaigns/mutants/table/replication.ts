@@ -61,8 +61,8 @@ export const REPLICATION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/follower.ts',
-        find: `    this.#state.commit(Math.min(message.leaderCommit, matchIndex))`,
-        replace: `    this.#state.commit(Math.min(message.leaderCommit, log.lastIndex))`,
+        find: `    this.#state.commit(Math.min(this.#leaderCommit, this.#matchIndex))`,
+        replace: `    this.#state.commit(Math.min(this.#leaderCommit, this.#state.log.lastIndex))`,
       },
     ],
     caughtBy: tests('raft/append-entries'),
@@ -92,12 +92,8 @@ export const REPLICATION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/follower.ts',
-        find:
-          `    this.#state.commit(Math.min(message.leaderCommit, matchIndex))\n` +
-          `    this.#acknowledge(from, matchIndex)`,
-        replace:
-          `    this.#state.commit(Math.min(message.leaderCommit, matchIndex))\n` +
-          `    this.#acknowledge(from, log.lastIndex)`,
+        find: `    this.learnCommit(message.leaderCommit)\n    this.#acknowledge(from, matchIndex)`,
+        replace: `    this.learnCommit(message.leaderCommit)\n    this.#acknowledge(from, log.lastIndex)`,
       },
     ],
     caughtBy: tests('raft/append-entries'),

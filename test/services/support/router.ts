@@ -1,0 +1,69 @@
+import assert from 'node:assert/strict'
+import { pino } from 'pino'
+import { type Clock, systemClock } from '../../../src/clock.ts'
+import type { LeaderHint } from '../../../src/errors.ts'
+import { SlowLog } from '../../../src/replica/diagnosis/slow-log.ts'
+import type { Store } from '../../../src/replica/store.ts'
+import { type ClientHost, ExchangeService } from '../../../src/services/exchange-service.ts'
+import { RequestObserver } from '../../../src/services/observer.ts'
+import { Router, type RouterParts } from '../../../src/services/router.ts'
+import { TestLog } from './applied.ts'
+
+export const LIMITS = { maxKeyBytes: 100, maxValueBytes: 1 << 20, maxRequestBytes: 1 << 21 }
+
+export const CLUSTER = Buffer.from('cluster')
+
+/** A node around a router. By default it is n1, has no users, and knows no leader and no other node. */
+export interface NodeParts extends Partial<Omit<RouterParts, 'replica'>> {
+  readonly id?: string
+  readonly store?: Pick<Store, 'read'> | Pick<Store, 'write'>
+  readonly applied?: TestLog
+  readonly leader?: () => LeaderHint | undefined
+  readonly ancestors?: Uint8Array[]
+  readonly peerHas?: RouterParts['replica']['peerHas']
+  readonly learnCommit?: RouterParts['replica']['learnCommit']
+}
+
+function observerOf(id: string, clock: Clock): RequestObserver {
+  const log = new SlowLog(pino({ level: 'silent' }), clock, 0)
+  return new RequestObserver({ id, clock, log, diagnosis: { batchOf: () => undefined } })
+}
+
+/** The parts that the router and the streams of a node need. */
+export function hostOf(parts: NodeParts): ClientHost & { readonly router: Router } {
+  const {
+    id = 'n1',
+    clock = systemClock(),
+    leader = () => undefined,
+    observer = observerOf(id, clock),
+  } = parts
+  const { callers = { userOf: () => undefined, hasToken: () => false } } = parts
+  const { channels = { to: () => assert.fail('there is no other node') } } = parts
+  const replica = {
+    store: parts.store as Store,
+    applied: parts.applied ?? new TestLog(),
+    cluster: { clusterId: CLUSTER, ancestors: parts.ancestors ?? [] },
+    memberChanges: { clientAddresses: () => [] } as unknown as ClientHost['replica']['memberChanges'],
+    leaderHint: leader,
+    peerHas: parts.peerHas ?? (() => false),
+    learnCommit: parts.learnCommit ?? (() => {}),
+    get status() {
+      const hint = leader()
+      return {
+        role: hint?.id === id ? 'leader' : 'follower',
+        term: hint?.term ?? 1,
+        leader: hint?.id,
+      } as const
+    },
+  }
+  const router = new Router({ replica, callers, channels, observer, clock })
+  return { id, replica, router, callers, channels, clock }
+}
+
+export function routerOf(parts: NodeParts): Router {
+  return hostOf(parts).router
+}
+
+export function exchangesOf(parts: NodeParts): ExchangeService {
+  return new ExchangeService(hostOf(parts))
+}
