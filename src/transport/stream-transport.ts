@@ -4,7 +4,7 @@ import type { NodeId } from '../raft/types.ts'
 import type { Dial, IncomingStream, StreamHandler } from '../rpc/message-stream.ts'
 import { status } from '../rpc/status.ts'
 import { connectMethod, snapshotMethod } from '../wire/services.ts'
-import { PEER_PROTOCOL, type LocalIdentity, type ProtocolRange } from './hello.ts'
+import { FEATURES, PEER_PROTOCOL, type LocalIdentity, type ProtocolRange } from './hello.ts'
 import {
   dials,
   type PeerStream,
@@ -38,6 +38,8 @@ export interface TransportOptions {
   readonly settings?: ReadonlyMap<NodeId, string>
   /** Default: the versions that this build speaks. */
   readonly protocol?: ProtocolRange
+  /** The features that this node announces. Default: all of this build. */
+  readonly features?: readonly string[]
   /** A stream with more unsent bytes than this is closed. Default: 32 MiB. */
   readonly maxUnsentBytes?: number
   /** A snapshot without progress for this many milliseconds is given up. Default: 30,000. */
@@ -72,6 +74,7 @@ export class StreamTransport implements Transport {
       ...options.self,
       clusterId: options.clusterId,
       protocol: options.protocol ?? PEER_PROTOCOL,
+      features: options.features ?? FEATURES,
     })
   }
 

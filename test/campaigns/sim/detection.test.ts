@@ -105,6 +105,22 @@ describe('the invariants notice', () => {
     assert.deepEqual(broken, ['leases'])
   })
 
+  it('a read that lacks an entry which was committed before it arrived', () => {
+    const { invariants, broken } = watched()
+    const read = (id: number): Input[] => [{ type: 'readIndex', id }]
+    invariants.stepped('n3', read(1), NOTHING, VIEW)
+    const written = writing(entries(1, 'a'))
+    for (const id of ['n1', 'n2']) {
+      invariants.stepped(id, TICKS, written, { ...VIEW, lastIndex: 1 })
+      invariants.logWritten(id, stateAt(written), true)
+    }
+    invariants.stepped('n1', TICKS, NOTHING, { ...VIEW, role: 'leader', lastIndex: 1, commitIndex: 1 })
+    invariants.stepped('n3', read(2), { ...NOTHING, reads: [1] }, VIEW)
+    assert.deepEqual(broken, [])
+    invariants.stepped('n3', TICKS, { ...NOTHING, reads: [2] }, VIEW)
+    assert.deepEqual(broken, ['read index'])
+  })
+
   it('nothing in a leader whom late votes make of a term that is over', () => {
     const { invariants, broken } = watched()
     const written = writing(entries(2, 'a'))
@@ -197,12 +213,12 @@ describe('the invariants notice', () => {
 })
 
 describe('the ledger notices', () => {
-  const START = { revision: 1, compacted: 0 }
+  const START = { revision: 1, compacted: 0, promised: [] }
   const put = (key: string, value: string): Asked => ({ type: 'put', key, value })
 
-  function entryOf(index: number, sequence: number, key: string, value: string): LogEntry {
+  function entryOf(index: number, sequence: number, key: string, value: string, session = 7): LogEntry {
     const operation = { type: 'put', key: Buffer.from(key), value: Buffer.from(value) } as const
-    const data = encodeCommand({ session: 7, sequence, firstUnacked: 1, operation })
+    const data = encodeCommand({ session, sequence, firstUnacked: 1, operation })
     return { index, term: 1, kind: EntryKind.Command, data, checksum: 0, encoded: data, size: data.length }
   }
 
@@ -224,6 +240,25 @@ describe('the ledger notices', () => {
     books.applied(entryOf(1, 1, 'k', 'v'), done(2))
     books.applied(entryOf(2, 1, 'k', 'v'), done(3))
     assert.deepEqual(broken, ['applied once'])
+  })
+
+  it('a write without a session that is applied twice', () => {
+    const { ledger: books, broken } = ledger()
+    books.applied(entryOf(1, 0, 'k', 'v', 0), done(2))
+    books.applied(entryOf(2, 0, 'k', 'w', 0), done(3))
+    assert.deepEqual(broken, [])
+    books.applied(entryOf(3, 0, 'k', 'v', 0), done(4))
+    assert.deepEqual(broken, ['applied once'])
+  })
+
+  it('a read that misses a fast write which is acknowledged, but not applied', () => {
+    const { ledger: books, broken } = ledger()
+    books.counted(put('k', 'v'), START)
+    const nothing = { revision: 1, entries: [undefined] }
+    books.answered({ type: 'get', keys: ['other'], stale: false }, nothing, books.now)
+    assert.deepEqual(broken, [])
+    books.answered({ type: 'get', keys: ['k'], stale: false }, nothing, books.now)
+    assert.deepEqual(broken, ['real-time order'])
   })
 
   it('a write that was refused, and is done', () => {

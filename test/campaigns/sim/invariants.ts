@@ -107,6 +107,7 @@ export class Invariants {
   stopped(id: NodeId): void {
     const node = this.shadows.get(id)!
     node.up = false
+    node.reads.clear()
     node.role = 'follower'
     node.leader = undefined
   }
@@ -118,6 +119,7 @@ export class Invariants {
     const reset = output.write?.reset
     if (reset !== undefined) this.#reset(node, reset)
     for (const input of inputs) {
+      if (input.type === 'readIndex') node.reads.set(input.id, this.committedIndex)
       if (input.type === 'compact' && input.upTo.index > node.checkpointIndex) {
         this.#fail(
           'compaction',
@@ -132,6 +134,7 @@ export class Invariants {
       )
         this.#readUnderLease(id, view.term)
     }
+    this.#endReads(node, output, view)
     const entries = output.write?.entries
     if (entries !== undefined && entries.length > 0) this.#written(node, entries, view)
     if (view.lastIndex !== node.log.length - 1) {
@@ -297,6 +300,20 @@ export class Invariants {
     node.boundaryIndex = boundary.index
   }
 
+  /** A linearizable read sees everything that was committed anywhere before it arrived (§6.4). */
+  #endReads({ id, reads }: Shadow, output: Output, { lastApplied }: NodeView): void {
+    for (const read of output.reads) {
+      const needed = reads.get(read) ?? 0
+      if (lastApplied < needed)
+        this.#fail(
+          'read index',
+          `${id} serves a read at entry ${lastApplied}, but ${needed} was committed before it`,
+        )
+      reads.delete(read)
+    }
+    for (const read of output.refusedReads) reads.delete(read)
+  }
+
   /** While a lease holds, nobody else can have been elected (§6.4.1). */
   #readUnderLease(id: NodeId, term: Term): void {
     for (const [later, leader] of this.leaders) {
@@ -396,15 +413,17 @@ export class Invariants {
     }
   }
 
-  /** A node answers a client. Whoever has written through it must find that there. */
+  /** A node sends a frame to a client of the library. */
   answers(id: NodeId, frame: Uint8Array, revision: number): void {
     for (const { body } of decodeServerFrame(frame).responses) {
-      if (body.type === 'result' && body.result.revision > revision)
-        this.#fail(
-          'own writes',
-          `${id} answers with revision ${body.result.revision}, and has only ${revision}`,
-        )
+      if (body.type === 'result') this.hasOwnWrite(id, body.result.revision, revision)
     }
+  }
+
+  /** Whoever has written through a node must find the write there. */
+  hasOwnWrite(id: NodeId, written: number, revision: number): void {
+    if (written > revision)
+      this.#fail('own writes', `${id} answers with revision ${written}, and has only ${revision}`)
   }
 
   #fail(rule: string, what: string): void {

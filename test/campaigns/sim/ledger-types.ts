@@ -19,4 +19,6 @@ export interface LedgerPosition {
   readonly revision: number
   /** History before this revision was given up. */
   readonly compacted: number
+  /** The keys and values of fast writes that are acknowledged, and have no revision yet. */
+  readonly promised: readonly (readonly [key: string, value: string])[]
 }

@@ -26,7 +26,7 @@ export class Ledger {
   readonly #versions = new Map<string, Version[]>()
   /** The changes of each revision, in their order. */
   readonly #changes: LedgerChange[][] = []
-  /** Commands that had an effect, by session and sequence. */
+  /** Commands that had an effect, by session and sequence, and all commands without a session, by the value that they put. */
   readonly #executed = new Set<string>()
   /** Values that were ever written, and values whose write was refused: no value may be in both. */
   readonly #stored = new Set<string>()
@@ -57,7 +57,12 @@ export class Ledger {
 
   /** What the answer to what is asked now has to show. */
   get now(): LedgerPosition {
-    return { revision: this.#seen, compacted: this.#compacted }
+    return { revision: this.#seen, compacted: this.#compacted, promised: this.promised.open }
+  }
+
+  /** The last change of a key that was applied. */
+  newestOf(key: string): Version | undefined {
+    return this.#versions.get(key)?.at(-1)
   }
 
   /** The changes of a revision that was applied, in their order. */
@@ -86,6 +91,8 @@ export class Ledger {
     if (entry.kind === EntryKind.Recovery && result.revision > this.revision) this.#recover(entry, present)
     if (entry.kind !== EntryKind.Command) return
     const { session, sequence, operation } = decodeCommand(entry.data)
+    const value = session === 0 ? firstValueOf(operation) : undefined
+    if (value !== undefined) this.#execute(Buffer.from(value).toString(), entry.index)
     if (result.lease !== undefined) this.leased.granted(result.lease, entry.index)
     if (operation.type === 'compact' && operation.revision <= this.revision)
       this.#compacted = Math.max(this.#compacted, operation.revision)
@@ -137,8 +144,8 @@ export class Ledger {
 
   /** A client counts a fast write as done. */
   counted(asked: Asked, { revision }: LedgerPosition): void {
-    for (const [, value] of effectsOf(asked))
-      if (value !== undefined) this.#seen = Math.max(this.#seen, this.promised.promised(value, revision))
+    for (const [key, value] of effectsOf(asked))
+      if (value !== undefined) this.#seen = Math.max(this.#seen, this.promised.promised(key, value, revision))
   }
 
   /**
@@ -164,6 +171,12 @@ export class Ledger {
       (effective ? revision <= seenBefore : revision < seenBefore)
     ) {
       this.#broken('real-time order', `${what()}: revision ${seenBefore} had been seen before it was asked`)
+    }
+    for (const [key, value] of before.promised) {
+      if (!readsNewest(asked, key)) continue
+      this.promised.count('awaited by a read')
+      if ((this.promised.revisionOf(value) ?? Infinity) > revision)
+        this.#broken('real-time order', `${what()}: the fast write of ${value} was acknowledged before`)
     }
     const problem = effective ? this.#writeProblem(asked, answer) : this.#readProblem(asked, answer)
     if (problem !== undefined) this.#broken('acknowledged writes', `${what()}: ${problem}`)
@@ -298,7 +311,7 @@ export class Ledger {
         return `at revision ${revision} ${key} is ${version?.value}`
       }
     }
-    if (asked.type === 'put' || asked.type === 'delete' || asked.type === 'cas') {
+    if ((asked.type === 'put' && !asked.withoutPrevious) || asked.type === 'delete' || asked.type === 'cas') {
       const problem = this.#difference(asked.key, revision - 1, answer.previous)
       if (problem !== undefined) return `it replaced something else: ${problem}`
     }
@@ -374,13 +387,28 @@ export class Ledger {
   }
 }
 
+/** True for a linearizable read that includes this key. */
+function readsNewest(asked: Asked, key: string): boolean {
+  if (asked.type === 'scan') return key.startsWith(asked.prefix)
+  return asked.type === 'get' && !asked.stale && asked.keys.includes(key)
+}
+
+/** Values are unique, so this identifies a write without a session, even one whose condition does not hold. */
+function firstValueOf(operation: Operation): Uint8Array | undefined {
+  if (operation.type === 'put') return operation.value
+  if (operation.type === 'putMany') return operation.puts[0]?.value
+  if (operation.type === 'transaction') return operation.then.find((step) => step.type === 'put')?.value
+  return undefined
+}
+
 /** Whether it changed something. */
 function isEffective(asked: Asked, answer: Answer): boolean {
   if (asked.type === 'get') return false
   return asked.type === 'put' || asked.type === 'putMany' || answer.succeeded === true
 }
 
-function effectsOf(asked: Asked): [string, string | undefined][] {
+/** The keys that an operation writes, with their values; undefined for a deletion. */
+export function effectsOf(asked: Asked): [string, string | undefined][] {
   switch (asked.type) {
     case 'put':
     case 'cas':

@@ -8,16 +8,12 @@ import { resolveConfig, type NodeConfig } from '../../../src/config/config.ts'
 import type { Store } from '../../../src/replica/store.ts'
 import { loadReplica, type LoadedReplica } from '../../../src/replica/loading.ts'
 import { Replica } from '../../../src/replica/replica.ts'
-import type { IncomingStream } from '../../../src/rpc/message-stream.ts'
+import { FEATURES, FORWARD_FEATURE, READ_INDEX_FEATURE } from '../../../src/transport/hello.ts'
 import { StreamTransport } from '../../../src/transport/stream-transport.ts'
-import { ExchangeService } from '../../../src/services/exchange-service.ts'
-import { SlowLog } from '../../../src/replica/diagnosis/slow-log.ts'
-import { RequestObserver } from '../../../src/services/observer.ts'
 import { PeerChannels } from '../../../src/services/peer-channels.ts'
-import { Router } from '../../../src/services/router.ts'
-import { watchHandler } from '../../../src/services/watch-service.ts'
+import type { Request } from '../../../src/services/request.ts'
 import { configurationIn } from '../../../src/wire/configuration.ts'
-import { exchangeMethod, watchMethod } from '../../../src/wire/services.ts'
+import { forwardMethod } from '../../../src/wire/services.ts'
 import { clientAddress, peerAddress } from './engine/addresses.ts'
 import { simulatedChannel } from './engine/channel.ts'
 import { Dice } from './engine/dice.ts'
@@ -26,6 +22,7 @@ import { CLIENT_PATIENCE_MS, type Network } from './engine/network.ts'
 import { Process } from './engine/process.ts'
 import type { Invariants } from './invariants.ts'
 import { clockRateOf, type Plan } from './plan.ts'
+import { servicesOf } from './services.ts'
 import type { Stage } from './stage.ts'
 import type { StoredStates } from './stored.ts'
 import { WatchedMachine, WatchedTransport } from './watched.ts'
@@ -34,6 +31,8 @@ import { WatchedMachine, WatchedTransport } from './watched.ts'
 export const SILENT = pino({ level: 'silent' })
 
 const MiB = 1024 * 1024
+
+const OLD_FEATURES = FEATURES.filter((name) => name !== READ_INDEX_FEATURE && name !== FORWARD_FEATURE)
 
 /** The cluster that a node belongs to, with whoever checks it. */
 export interface NodeHost extends Pick<Stage, 'broken' | 'events' | 'trace'> {
@@ -44,6 +43,8 @@ export interface NodeHost extends Pick<Stage, 'broken' | 'events' | 'trace'> {
   readonly stored?: StoredStates
   /** Called each time that any node has applied an entry. */
   applied(entry: LogEntry, result: ApplyResult, machine: StateMachine, hash: string): void
+  /** Called for each request that a node's router has completed successfully. */
+  served?(node: SimulatedNode, request: Request): void
 }
 
 /** How a node is installed. */
@@ -77,6 +78,8 @@ export class SimulatedNode {
   #clockRate: number
   /** While it runs on an older copy of its disk: the newest. */
   #newest: DiskImage | undefined
+  /** The requests that its router has taken and not finished. */
+  readonly requests = new Set<Request>()
   /** How often it was started. */
   starts = 0
   /** The highest feature level that the release on it knows. */
@@ -258,52 +261,47 @@ export class SimulatedNode {
     if (!this.onOlderCopy) invariants?.started(this.id, loaded.recovered, loaded.machine.applied.index)
     const dial = this.#world.network.dialer(process, CLIENT_PATIENCE_MS)
     const channels = new PeerChannels(loaded.members, (address) => simulatedChannel(dial, address))
-    const replica = this.#assemble(process, loaded)
+    const replica = this.#assemble(process, loaded, channels)
     await this.equip?.(replica, process)
     if (!process.alive) return
     this.#replica = replica
     await replica.start(peerAddress(this.id))
     const { network } = this.#world
-    const { id } = this
-    const { clock } = process
-    const callers = { userOf: () => this.#user, hasToken: () => false }
-    const log = new SlowLog(SILENT, clock, 0)
-    const observer = new RequestObserver({ id, clock, log, diagnosis: { batchOf: () => undefined } })
-    const router = new Router({ replica, callers, channels, observer, clock })
-    const service = new ExchangeService({ id, replica, router, callers, channels, clock })
-    replica.onChange(() => process.alive && service.clusterChanged())
-    const watches = watchHandler({
-      watches: replica.watches,
-      callers: { userOf: () => this.#user, expiryOf: () => Infinity },
-      limits: this.#config,
-      cluster: () => replica.cluster,
+    const services = servicesOf({
+      config: this.#config,
+      process,
+      loaded,
+      replica,
+      channels,
+      logger: SILENT,
+      user: this.#user,
+      watcher: {
+        attempted: (request) => process.alive && this.requests.add(request),
+        finished: (request, error) => {
+          if (!process.alive) return
+          if (!this.requests.delete(request))
+            this.#world.broken('operations end', `${this.id} finishes a ${request.method.name} twice`)
+          if (error === undefined) this.#world.served?.(this, request)
+        },
+        responds: (frame) => invariants?.answers(this.id, frame, replica.machine.revision),
+      },
     })
-    const exchange = (client: IncomingStream): void => {
-      const send = client.send.bind(client)
-      client.send = (frame) => {
-        invariants?.answers(this.id, frame, replica.machine.revision)
-        send(frame)
-      }
-      service.handle(client)
-    }
-    const forClients = new Map([
-      [exchangeMethod.path, exchange],
-      [watchMethod.path, watches],
-    ])
-    network.listen(clientAddress(this.id), process, forClients)
-    network.listen(peerAddress(this.id), process, new Map([[exchangeMethod.path, service.handleRelayed]]))
+    if (this.isOld) services.forNodes.set(forwardMethod.path, () => this.#doesNotKnow('Raft.Forward'))
+    network.listen(clientAddress(this.id), process, services.forClients)
+    network.listen(peerAddress(this.id), process, services.forNodes)
     const reason = await replica.stopped
-    service.close()
-    replica.watches.close()
+    services.close()
     this.#ended(process, reason)
   }
 
-  #assemble(process: Process, loaded: LoadedReplica): Replica {
+  #assemble(process: Process, loaded: LoadedReplica, channels: PeerChannels): Replica {
     const { network, invariants, trace } = this.#world
     const { identity } = loaded.directory
     const { electionMs } = this.#config
     const patienceMs = electionMs * 1.5
+    const features = this.isOld ? OLD_FEATURES : FEATURES
     const transport = new StreamTransport({
+      features,
       self: { id: this.id, incarnation: identity.incarnation, clientAddress: clientAddress(this.id) },
       dial: network.dialer(process, patienceMs),
       clusterId: identity.clusterId,
@@ -334,11 +332,18 @@ export class SimulatedNode {
       this.#config,
       { ...loaded, machine: watch(loaded.machine), restore },
       {
-        transport: new WatchedTransport(transport, (message) => {
-          if (!process.alive) return
-          trace.sent(message)
-          if (!this.onOlderCopy) invariants?.sent(message)
+        transport: new WatchedTransport(transport, {
+          features,
+          sent: (message) => {
+            if (!process.alive) return
+            trace.sent(message)
+            if (!this.onOlderCopy) invariants?.sent(message)
+          },
+          received: ({ type }) => {
+            if (this.isOld && (type === 'readIndex' || type === 'readIndexReply')) this.#doesNotKnow(type)
+          },
         }),
+        peerLost: (peer) => channels.lost(peer),
         clock: process.clock,
         logger: SILENT,
         seed: this.#dice.below(2 ** 32),
@@ -353,6 +358,10 @@ export class SimulatedNode {
       trace.stepped(id, inputs, output)
     })
     return replica
+  }
+
+  #doesNotKnow(what: string): void {
+    this.#world.broken('features', `${this.id} runs an older release, and receives ${what}`)
   }
 
   /** An older release would have to stop at an entry that it does not know. */
@@ -382,6 +391,7 @@ export class SimulatedNode {
   #die(process: Process, power: boolean): void {
     process.kill()
     this.#replica = undefined
+    this.requests.clear()
     this.disk.crash(power)
     this.#world.network.died(process, power)
     this.#world.invariants?.stopped(this.id)

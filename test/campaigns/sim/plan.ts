@@ -39,6 +39,10 @@ export interface Plan {
   readonly thinkMs: number
   /** Instead, how many operations a second come up at each client, on average, whatever became of those before. */
   readonly arrivals: number | undefined
+  /** Clients that stay on one node, and make unary calls. */
+  readonly unaryClients: number
+  /** The average time between two operations of each of them, while all is well. */
+  readonly unaryThinkMs: number
   readonly timeoutMs: number
   readonly keys: number
   /** Clients that hold leases. */
@@ -110,6 +114,9 @@ const WORKERS_AT_A_RATE = 4
  */
 const CLOCK_DRIFT = 0.05
 
+/** The part of a fixed rate that comes from unary clients. */
+const UNARY_SHARE = 0.4
+
 /** What the seed stands for. */
 export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan {
   const dice = Dice.of(seed, 'plan')
@@ -121,6 +128,7 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
   const usualWorkers = 1 + dice.below(3)
   const thinkMs = dice.pick([40, 80, 150])
   const { rate } = options
+  const unaryClients = Math.min(nodes, 3)
   const syncMs = dice.pick([0.3, 1, 4])
   const faults = faultsOf(FAULTS, seed, nodes, options.troubleMs ?? troubleMs, options)
   const leaseReads = !faults.some(({ fault }) => changesClock(fault))
@@ -143,7 +151,9 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
     clients,
     workers: rate === undefined ? usualWorkers : WORKERS_AT_A_RATE,
     thinkMs,
-    arrivals: rate === undefined ? undefined : rate / clients,
+    arrivals: rate === undefined ? undefined : ((1 - UNARY_SHARE) * rate) / clients,
+    unaryClients,
+    unaryThinkMs: rate === undefined ? thinkMs : (1000 * unaryClients) / (UNARY_SHARE * rate),
     timeoutMs: dice.pick([1000, 3000, 5000]),
     keys: 2 + dice.below(5),
     leaseHolders: options.leaseHolders ?? 0,

@@ -23,6 +23,7 @@ export function summary(totals: Totals, elapsedMs: number): string {
     section('clusters by size', totals.nodes),
     section('faults', totals.faults),
     section('operations', totals.outcomes),
+    section('requests', totals.requests),
     section('watches', totals.watches),
     section('locks', totals.turns),
     section('fast writes', totals.fastWrites),

@@ -31,6 +31,8 @@ export interface RunResult {
   readonly turns: Readonly<Record<string, number>>
   /** What became of fast writes, such as `done when applied`, and how often. */
   readonly fastWrites: Readonly<Record<string, number>>
+  /** The ways that successful requests took, such as `reads at followers`, and how often. */
+  readonly requests: Readonly<Record<string, number>>
   /** Role changes, such as `follower → preCandidate`. */
   readonly transitions: Readonly<Record<string, number>>
   readonly leaders: number
@@ -78,7 +80,8 @@ class Run {
     const world = this.#world
     for (const node of world.nodes) node.start()
     runMicrotasks()
-    for (const client of [...world.clients, ...world.holders, ...world.takers]) client.begin()
+    for (const client of [...world.clients, ...world.unaryClients, ...world.holders, ...world.takers])
+      client.begin()
     for (const watcher of world.watchers) watcher.begin()
     runMicrotasks()
     this.#schedule()
@@ -88,6 +91,7 @@ class Run {
     this.#expectLocks()
     this.#expectService()
     this.#expectNoLease()
+    this.#expectResponses()
     this.#expectAgreement()
     this.#expectNews()
     this.#expectLinearizable()
@@ -132,7 +136,8 @@ class Run {
 
   /** The workload has its operations, all of them end, and every client is served. */
   #expectService(): void {
-    const { events, plan, clients, history } = this.#world
+    const { events, plan, history } = this.#world
+    const clients = [...this.#world.clients, ...this.#world.unaryClients]
     if (!this.#until(LONGEST_MS, () => this.#world.answers >= LEAST_ANSWERS)) {
       this.#world.broken('liveness', `only ${history.length} operations in ${LONGEST_MS} ms`)
     }
@@ -143,12 +148,12 @@ class Run {
     }
     const unserved = new Map(clients.map((client) => [client, 'no answer']))
     for (const client of clients) {
-      const probe = async (): Promise<void> => {
-        const outcome = await client.probe({ type: 'put', key: 'probe', value: client.name })
+      const probe = async (attempt = 1): Promise<void> => {
+        const outcome = await client.probe({ type: 'put', key: 'probe', value: `${client.name}-${attempt}` })
         if (outcome.type === 'ok') unserved.delete(client)
         else {
           unserved.set(client, outcome.message)
-          await probe()
+          await probe(attempt + 1)
         }
       }
       void probe()
@@ -184,6 +189,15 @@ class Run {
       this.#world.broken('leases', `${ledger.leased.size} keys outlive their leases`)
   }
 
+  /** No router has lost a request. A client's own timeout would hide that. */
+  #expectResponses(): void {
+    const { events, nodes } = this.#world
+    const stuck = () => nodes.find(({ requests }) => requests.size > 0)
+    if (this.#until(events.now + RECOVERY_MS, () => stuck() === undefined)) return
+    const [request] = stuck()?.requests ?? []
+    this.#world.broken('operations end', `${stuck()?.id} never finishes a ${request?.method.name}`)
+  }
+
   /** With nothing under way, all nodes come to the same state. */
   #expectAgreement(): void {
     const { events, invariants, nodes } = this.#world
@@ -197,7 +211,7 @@ class Run {
       return
     }
     const { open } = this.#world.ledger.promised
-    if (open.length > 0) this.#world.broken('acknowledged writes', `fast writes are lost: ${open.join(', ')}`)
+    if (open.length > 0) this.#world.broken('acknowledged writes', `fast writes are lost: ${open.join('; ')}`)
     const hashes = new Set(nodes.map((node) => node.replica?.view().stateHash))
     if (hashes.size > 1) this.#world.broken('equal state', `the nodes end with ${[...hashes].join(', ')}`)
   }
@@ -236,6 +250,7 @@ class Run {
       watches: Object.fromEntries(this.#world.watches),
       turns: Object.fromEntries(this.#world.turns),
       fastWrites: Object.fromEntries(this.#world.ledger.promised.counts),
+      requests: Object.fromEntries(this.#world.requests),
       transitions: Object.fromEntries(invariants.transitions),
       leaders: invariants.leaders.size,
       committed: invariants.committedIndex,

@@ -26,6 +26,8 @@ export class Shadow {
   /** Where its log begins on disk, and the state that is in force with it. */
   boundaryIndex: LogIndex = 0
   stateDirectory = 'state-1'
+  /** The rounds of linearizable reads that wait, by id, each with the last entry that was committed when it began. */
+  readonly reads = new Map<number, LogIndex>()
 
   /** The configuration that was in force after its last step. */
   configuration: Configuration

@@ -86,6 +86,21 @@ describe(`${SEEDS} seeds with everything going wrong`, () => {
       assert.ok(watches.get(what)! >= SEEDS, what)
   })
 
+  it('read at every kind of node, and forward in every way', () => {
+    for (const what of [
+      'etcd calls',
+      'unary calls',
+      'reads at followers',
+      'reads at learners',
+      'reads forwarded for lack of an index',
+      'reads forwarded in an upgrade',
+      'writes forwarded by stream',
+      'writes forwarded by call',
+    ])
+      assert.ok(totals.requests.get(what)! >= 10, what)
+    assert.ok(totals.fastWrites.get('awaited by a read')! >= 10)
+  })
+
   it('see operations end in every way', () => {
     for (const outcome of [
       'ok',

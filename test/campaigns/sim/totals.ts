@@ -22,6 +22,7 @@ export class Totals {
   readonly watches = new Map<string, number>()
   readonly turns = new Map<string, number>()
   readonly fastWrites = new Map<string, number>()
+  readonly requests = new Map<string, number>()
   /** In how many seeds something became of the states on disk, such as `rows deleted`. */
   readonly cleaning = new Map<string, number>()
 
@@ -48,6 +49,7 @@ export class Totals {
     addAll(this.recovery, result.recovery ?? {})
     addAll(this.turns, result.turns)
     addAll(this.fastWrites, result.fastWrites)
+    addAll(this.requests, result.requests)
     for (const what of Object.keys(result.cleaning)) addAll(this.cleaning, { [what]: 1 })
   }
 

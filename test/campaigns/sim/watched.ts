@@ -15,6 +15,7 @@ import type { Message } from '../../../src/raft/messages.ts'
 import type { PlacedConfiguration } from '../../../src/raft/configuration.ts'
 import type { LogEntry, LogIndex, LogPosition, NodeId } from '../../../src/raft/types.ts'
 import type {
+  Peer,
   SnapshotSource,
   SnapshotTransfer,
   Refusal,
@@ -193,22 +194,47 @@ export class WatchedMachine implements StateMachine {
   }
 }
 
-/** The transport, with somebody who looks at every message that leaves. */
+export interface TransportWatcher {
+  sent(message: Message): void
+  received(message: Message): void
+  /** The features that this node's release knows. It makes no use of any others that a peer announces. */
+  readonly features: readonly string[]
+}
+
+/** The transport, with somebody who looks at every message. */
 export class WatchedTransport implements Transport {
   readonly #transport: Transport
-  readonly #watch: (message: Message) => void
+  readonly #watcher: TransportWatcher
 
-  constructor(transport: Transport, watch: (message: Message) => void) {
+  constructor(transport: Transport, watcher: TransportWatcher) {
     this.#transport = transport
-    this.#watch = watch
+    this.#watcher = watcher
   }
 
   start(handler: TransportHandler): Promise<void> {
-    return this.#transport.start(handler)
+    const watcher = this.#watcher
+    const understood = (peer: Peer): Peer => ({
+      ...peer,
+      features: peer.features.filter((feature) => watcher.features.includes(feature)),
+    })
+    return this.#transport.start({
+      snapshots: handler.snapshots,
+      greeting: () => handler.greeting(),
+      admit: (peer) => handler.admit(understood(peer)),
+      judged: (by, verdict) => handler.judged(by, verdict),
+      receive(messages, from, logBatch) {
+        for (const message of messages) watcher.received(message)
+        return handler.receive(messages, from, logBatch)
+      },
+      alive: (id) => handler.alive(id),
+      logBatch: () => handler.logBatch(),
+      connected: (peer) => handler.connected(understood(peer)),
+      disconnected: (id, reason, refused) => handler.disconnected(id, reason, refused),
+    })
   }
 
   send(messages: readonly Message[]): void {
-    for (const message of messages) this.#watch(message)
+    for (const message of messages) this.#watcher.sent(message)
     this.#transport.send(messages)
   }
 

@@ -123,6 +123,7 @@ export function describeAsked(asked: Asked): string {
     case 'transaction':
       return `if ${asked.key} ${JSON.stringify(asked.expected)}: put ${asked.key} ${asked.value}, delete ${asked.prefix}*`
     case 'scan':
+      if (asked.pageSize === Infinity) return `range ${JSON.stringify(asked.prefix)}`
       return `scan ${JSON.stringify(asked.prefix)} in pages of ${asked.pageSize}`
     case 'get': {
       const at = asked.revision === undefined ? '' : ` at ${asked.revision}`

@@ -1,12 +1,14 @@
 import type { ApplyResult, StateMachine } from '../../../src/kv/types.ts'
 import type { Message } from '../../../src/raft/messages.ts'
 import type { LogEntry, NodeId } from '../../../src/raft/types.ts'
+import type { Request } from '../../../src/services/request.ts'
 import { decodePeerFrame } from '../../../src/wire/message.ts'
+import { connectMethod } from '../../../src/wire/services.ts'
 import { Dice } from './engine/dice.ts'
 import { Network } from './engine/network.ts'
 import type { FaultTarget } from './faults/fault.ts'
 import { Invariants } from './invariants.ts'
-import { Ledger } from './ledger.ts'
+import { effectsOf, Ledger } from './ledger.ts'
 import type { LedgerPosition } from './ledger-types.ts'
 import { type NodeHost, SimulatedNode } from './node.ts'
 import type { Plan } from './plan.ts'
@@ -18,6 +20,7 @@ import { LockTaker } from './locks/lock-taker.ts'
 import { WatchedLock } from './locks/watched-lock.ts'
 import { LeaseHolder } from './workload/lease-holder.ts'
 import { APART, isFast } from './workload/operation.ts'
+import { UnaryClient } from './workload/unary-client.ts'
 import { SimulatedWatcher } from './workload/watcher.ts'
 
 /** A whole cluster with its clients, network and disks, and everybody who watches it. */
@@ -32,6 +35,7 @@ export class World extends Stage implements FaultTarget, NodeHost {
   readonly clientNames: readonly string[]
   readonly nodes: readonly SimulatedNode[]
   readonly clients: readonly SimulatedClient[]
+  readonly unaryClients: readonly UnaryClient[]
   readonly holders: readonly LeaseHolder[]
   readonly takers: readonly LockTaker[]
   /** What the takers compete for. */
@@ -45,6 +49,9 @@ export class World extends Stage implements FaultTarget, NodeHost {
   readonly watches = new Map<string, number>()
   /** What became of those who wanted a lock, and how often. */
   readonly turns = new Map<string, number>()
+  /** The ways that successful requests took, and how often. */
+  readonly requests = new Map<string, number>()
+  readonly #awaitingWrite: ((key: string) => void)[] = []
 
   constructor(plan: Plan, write?: (line: TraceLine) => void) {
     super(write)
@@ -52,7 +59,8 @@ export class World extends Stage implements FaultTarget, NodeHost {
     this.ids = Array.from({ length: plan.nodes }, (_, i) => `n${i + 1}`)
     const clients = Array.from({ length: plan.clients }, (_, i) => `c${i + 1}`)
     const takers = Array.from({ length: plan.lockTakers }, (_, i) => `t${i + 1}`)
-    this.clientNames = [...clients, ...takers]
+    const unary = Array.from({ length: plan.unaryClients }, (_, i) => `u${i + 1}`)
+    this.clientNames = [...clients, ...takers, ...unary]
     const broken = (rule: string, what: string): void => this.broken(rule, what)
     this.invariants = new Invariants(this.ids, broken)
     this.locks = [1, 2].map((number) => new WatchedLock(`${APART}lock ${number}`, broken))
@@ -61,10 +69,10 @@ export class World extends Stage implements FaultTarget, NodeHost {
     })
     this.stored = new StoredStates(this.ledger, broken)
     this.network = new Network(this.events, Dice.of(plan.seed, 'network'), plan.latencyMs, {
-      delivered: (from, to, frame) => {
+      delivered: (from, to, frame, path) => {
         this.trace.frame(from, to, frame)
         const onOlderCopy = this.nodes.some((node) => node.id === from && node.onOlderCopy)
-        if (onOlderCopy && this.ids.includes(to) && decodePeerFrame(frame).messages.some(isPromise)) {
+        if (onOlderCopy && path === connectMethod.path && decodePeerFrame(frame).messages.some(isPromise)) {
           this.broken('older copies', `${from} takes part`)
         }
       },
@@ -72,6 +80,8 @@ export class World extends Stage implements FaultTarget, NodeHost {
     })
     this.nodes = this.ids.map((id) => new SimulatedNode(this, id))
     this.clients = clients.map((name) => new SimulatedClient(this, name))
+    const homes = Dice.of(plan.seed, 'unary clients').shuffled(this.nodes)
+    this.unaryClients = unary.map((name, i) => new UnaryClient(this, name, homes[i]!))
     const holders = Array.from({ length: plan.leaseHolders }, (_, i) => `h${i + 1}`)
     this.holders = holders.map((name) => new LeaseHolder(this, name))
     this.takers = takers.map((name) => new LockTaker(this, name))
@@ -113,6 +123,29 @@ export class World extends Stage implements FaultTarget, NodeHost {
     this.ledger.applied(entry, result, (key) => machine.get(key))
   }
 
+  served(node: SimulatedNode, { method, leader, caller, responder, confirmedAt }: Request): void {
+    if (method.kind === 'command' && caller.forwarded === true && responder.stream !== 'client')
+      this.countRequest(`writes forwarded by ${responder.stream === 'node' ? 'stream' : 'call'}`)
+    if (method.kind !== 'read') return
+    const { role, configuration } = this.invariants.shadows.get(node.id)!
+    if (leader !== undefined) {
+      const isUpgrading = node.isOld || this.node(leader.id).isOld
+      this.countRequest(`reads forwarded ${isUpgrading ? 'in an upgrade' : 'for lack of an index'}`)
+    } else if (confirmedAt > 0) {
+      const others = configuration.voters.includes(node.id) ? 'followers' : 'learners'
+      this.countRequest(`reads at ${role === 'leader' ? 'leaders' : others}`)
+    }
+  }
+
+  countRequest(what: string): void {
+    this.requests.set(what, (this.requests.get(what) ?? 0) + 1)
+  }
+
+  /** Resolves to a key of the next write that is acknowledged. A read of it right then is the most likely to miss it. */
+  nextWrittenKey(): Promise<string> {
+    return new Promise((resolve) => this.#awaitingWrite.push(resolve))
+  }
+
   /** An operation has ended. `before`: where the ledger stood when it began. */
   ended(recorded: Recorded, before: LedgerPosition): void {
     const { asked, outcome } = recorded
@@ -122,6 +155,8 @@ export class World extends Stage implements FaultTarget, NodeHost {
       this.answers++
       if (isFast(asked)) this.ledger.counted(asked, before)
       else this.ledger.answered(asked, outcome.answer, before)
+      const [written] = effectsOf(asked)
+      if (written !== undefined) for (const resolve of this.#awaitingWrite.splice(0)) resolve(written[0])
     } else if (outcome.type === 'failed') this.ledger.refused(asked, outcome.code)
   }
 }

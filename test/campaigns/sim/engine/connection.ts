@@ -25,6 +25,8 @@ export class Connection {
   readonly #patienceMs: number
   far: End | undefined
   isOver = false
+  /** True if it was never established, so that nothing sent on it has arrived. */
+  isRefused = false
   #starving = false
 
   constructor(
@@ -244,7 +246,7 @@ export class End implements IncomingStream {
     this.process.deliver(() => {
       taken?.()
       if (this.#deaf) return
-      this.#connection.network.watcher.delivered(from, this.host, frame)
+      this.#connection.network.watcher.delivered(from, this.host, frame, this.#connection.path)
       this.#listener?.message(frame)
     })
   }
@@ -264,7 +266,8 @@ export class End implements IncomingStream {
       this.process.deliver(() => {
         if (this.#deaf) return
         this.#deaf = true
-        this.#listener?.closed({ code: status.UNAVAILABLE, details: reason })
+        const unprocessed = this.#connection.isRefused
+        this.#listener?.closed({ code: status.UNAVAILABLE, details: reason, unprocessed })
       }),
     )
   }

@@ -18,7 +18,7 @@ export class Link {
 
 /** What the network tells whoever watches it. */
 export interface NetworkWatcher {
-  delivered(from: string, to: string, frame: Uint8Array): void
+  delivered(from: string, to: string, frame: Uint8Array, path: string): void
   lost(from: string, to: string, frame: Uint8Array): void
 }
 
@@ -139,10 +139,12 @@ export class Network {
     const listener = this.#listeners.get(address + connection.path)
     const { near, farHost } = connection
     if (!this.passes(near.host, farHost) || (listener === undefined && this.dice.chance(0.3))) {
+      connection.isRefused = true
       this.events.after(CONNECT_TIMEOUT_MS * this.dice.between(0.5, 1.5), () =>
         connection.break(`${address} does not answer`),
       )
     } else if (listener === undefined || !listener.process.alive) {
+      connection.isRefused = true
       connection.break(`${address} refuses connections`)
     } else {
       const far = connection.established(listener.process)

@@ -41,6 +41,24 @@ const members: Fault<World> = {
   },
 }
 
+/** Some followers are learners for long enough to serve reads while other things go wrong. */
+const learners: Fault<World> = {
+  name: 'learners',
+  weight: 4,
+  leastNodes: 3,
+  lastsMs: 8000,
+  apply(world, dice) {
+    const followers = dice.shuffled(world.ids.filter((id) => id !== world.leader))
+    const demoted = followers.slice(0, 1 + dice.below(followers.length / 2))
+    ask(
+      world,
+      demoted.map((id) => change('learner', id)),
+      true,
+    )
+    return () => repair(world)
+  },
+}
+
 /** Makes all nodes voters again, step by step. @param wholeSince since when nobody has been missing */
 function repair(world: World, wholeSince?: number): void {
   const { leader } = world
@@ -60,4 +78,4 @@ function repair(world: World, wholeSince?: number): void {
   world.events.after(REPAIR_MS, () => repair(world, since))
 }
 
-export const MEMBER_FAULTS: readonly Fault<World>[] = [members]
+export const MEMBER_FAULTS: readonly Fault<World>[] = [members, learners]

@@ -88,6 +88,6 @@ function resultOf(world: RecoveryWorld, realMs: number): RunResult {
 
 /** What only the simulation of a single cluster counts. */
 const NOT_COUNTED = Object.freeze({
-  ...{ outcomes: {}, cleaning: {}, watches: {}, turns: {}, fastWrites: {}, transitions: {} },
+  ...{ outcomes: {}, cleaning: {}, watches: {}, turns: {}, fastWrites: {}, requests: {}, transitions: {} },
   ...{ leaders: 0, committed: 0, checks: 0, history: [] },
 })

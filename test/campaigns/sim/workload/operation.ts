@@ -10,7 +10,14 @@ export const APART = 'apart '
 
 /** What a client asks for. Values are unique within a run. */
 export type Asked =
-  | { readonly type: 'put'; readonly key: string; readonly value: string; readonly fast?: boolean }
+  | {
+      readonly type: 'put'
+      readonly key: string
+      readonly value: string
+      readonly fast?: boolean
+      /** The answer does not say what was replaced. */
+      readonly withoutPrevious?: boolean
+    }
   | { readonly type: 'putMany'; readonly puts: readonly [string, string][]; readonly fast?: boolean }
   | { readonly type: 'delete'; readonly key: string; readonly fast?: boolean }
   | { readonly type: 'cas'; readonly key: string; readonly expected: Condition; readonly value: string }
@@ -73,6 +80,11 @@ export type Outcome =
 /** True for a fast write. Its answer says nothing but that it is done. */
 export function isFast(asked: Asked): boolean {
   return 'fast' in asked && asked.fast === true
+}
+
+/** True unless it only reads. */
+export function isWrite({ type }: Asked): boolean {
+  return type !== 'get' && type !== 'scan'
 }
 
 /** The answer to a fast write. */
