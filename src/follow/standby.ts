@@ -1,9 +1,10 @@
 import type { Logger } from 'pino'
-import { type Clock, timeOfDay, type Timer } from '../clock.ts'
+import { type Clock, timeOfDay } from '../clock.ts'
 import { BalsaError } from '../errors.ts'
 import { Level } from '../kv/feature-level.ts'
 import { revisionAfter, revisionOfNow } from '../kv/succession.ts'
 import type { Replica } from '../replica/replica.ts'
+import { whileLeader } from '../replica/while-leader.ts'
 import { type ErrorDetail, invalid, refusal } from '../wire/error-detail.ts'
 import type { FollowRequest, FollowResponse, FollowStatus } from '../wire/follow.ts'
 import type { Following } from '../wire/mirroring.ts'
@@ -18,10 +19,6 @@ import {
   unverifiable,
 } from './verification.ts'
 
-/** The interval at which a node checks whether it is its turn to pull, in milliseconds. */
-const CHECK_MS = 250
-/** The same in a cluster that follows no other. */
-const IDLE_CHECK_MS = 2000
 /** The pause after a failure, in milliseconds. */
 const RETRY_MS = 1000
 /** The most answers of the source that are kept to tell the lag. */
@@ -39,7 +36,7 @@ interface StandbyParts {
 
 /** The time in which this node pulls from one source, within one term. */
 interface Turn {
-  readonly name: string
+  readonly signal: AbortSignal
   source?: Source
   error: string
   /** The reason for a stop, until it is in the log. Below the feature level `Identity`, it is kept only here. */
@@ -54,7 +51,7 @@ interface Turn {
 /** Keeps a cluster following another one while this node leads it, and answers `balsa follow`. */
 export class Standby {
   readonly #parts: StandbyParts
-  #timer: Timer | undefined
+  #stop: (() => void) | undefined
   #turn: Turn | undefined
 
   constructor(parts: StandbyParts) {
@@ -62,14 +59,15 @@ export class Standby {
   }
 
   start(): void {
-    this.#check()
-    const isIdle = this.#parts.replica.machine.mirroring.following === undefined
-    this.#timer = this.#parts.clock.after(isIdle ? IDLE_CHECK_MS : CHECK_MS, () => this.start())
+    this.#stop = whileLeader(
+      this.#parts.replica,
+      ({ following }) => following?.source,
+      (signal) => void this.#keepPulling(signal),
+    )
   }
 
   stop(): void {
-    this.#timer?.cancel()
-    this.#endTurn()
+    this.#stop?.()
   }
 
   /** Null unless this node leads a standby. */
@@ -81,6 +79,7 @@ export class Standby {
     } = replica.machine
     if (following === undefined || replica.status.role !== 'leader') return null
     const now = clock.now()
+    if (this.#turn !== undefined) this.#dropReachedHeads(this.#turn)
     const { sourceRevision = 0, error = '', currentAt = now } = this.#turn ?? {}
     const stopped = following.stopped ?? this.#turn?.stopped
     return {
@@ -129,8 +128,11 @@ export class Standby {
     const result = await replica.store.mirror({ ...known, type: 'follow', source, prefix, mayRecopy: recopy })
     if ('code' in result) return result
     logger.info({ source }, 'this cluster follows another one, and is read-only')
-    this.#endTurn()
-    this.#check()
+    // The setting is the same, but the operator expects a new attempt.
+    if (following?.source === source) {
+      this.stop()
+      this.start()
+    }
     return { revision: head.revision, lastRevision: 0 }
   }
 
@@ -164,7 +166,6 @@ export class Standby {
       force,
     })
     if ('code' in result) return result
-    this.#endTurn()
     const response = {
       revision: result.revision,
       lastRevision: replica.machine.lineage.ancestors.at(-1)!.lastRevision,
@@ -173,36 +174,22 @@ export class Standby {
     return response
   }
 
-  #check(): void {
-    const { replica, clock } = this.#parts
-    const { role, term } = replica.status
-    const {
-      applied,
-      revision,
-      mirroring: { following },
-    } = replica.machine
-    // A leader knows how far its predecessors came once it has applied an entry of its own term.
-    if (following === undefined || role !== 'leader' || applied.term !== term) return this.#endTurn()
-    const name = `${term} ${following.source}`
-    if (this.#turn?.name !== name) {
-      this.#endTurn()
-      this.#turn = { name, error: '', sourceRevision: 0, heads: [], currentAt: clock.now() }
-      void this.#keepPulling(this.#turn)
-    }
-    const turn = this.#turn
-    if (following.copyingAfter !== undefined) return
+  #dropReachedHeads(turn: Turn): void {
+    const { revision, mirroring } = this.#parts.replica.machine
+    if (mirroring.following?.copyingAfter !== undefined) return
     while (turn.heads.length > 0 && turn.heads[0]!.revision <= revision)
       turn.currentAt = turn.heads.shift()!.at
   }
 
-  #endTurn(): void {
-    void this.#turn?.source?.close()
-    this.#turn = undefined
-  }
-
-  async #keepPulling(turn: Turn): Promise<void> {
+  async #keepPulling(signal: AbortSignal): Promise<void> {
     const { replica, clock, logger } = this.#parts
-    while (this.#turn === turn) {
+    const turn: Turn = { signal, error: '', sourceRevision: 0, heads: [], currentAt: clock.now() }
+    this.#turn = turn
+    signal.addEventListener('abort', () => {
+      void turn.source?.close()
+      this.#turn = undefined
+    })
+    while (!signal.aborted) {
       const { following } = replica.machine.mirroring
       try {
         if (following !== undefined && following.stopped === undefined)
@@ -210,7 +197,7 @@ export class Standby {
             ? this.#pull(turn, following)
             : this.#storeStop(following, turn.stopped))
       } catch (error) {
-        if (this.#turn !== turn) return
+        if (signal.aborted) return
         const why = inWords(error)
         if (error instanceof DivergedError) {
           logger.error({ why }, 'stopped following the source')
@@ -236,11 +223,12 @@ export class Standby {
     const advanced = (): void => void (turn.error = '')
     const heard = (revision: number, at: number): void => {
       turn.sourceRevision = revision
+      this.#dropReachedHeads(turn)
       if (turn.heads.push({ revision, at }) > MOST_HEADS)
         turn.heads = turn.heads.filter((_, i) => i % 2 === 0)
     }
     try {
-      if (this.#turn === turn) await new Puller({ ...this.#parts, source, heard, advanced }).run(following)
+      if (!turn.signal.aborted) await new Puller({ ...this.#parts, source, heard, advanced }).run(following)
     } finally {
       await source.close()
     }

@@ -21,6 +21,10 @@ export class ReplicaEvents {
   readonly election = new Topic<(input: Input, output: Output) => void>()
   /** The state machine has just applied this entry, and no later one. */
   readonly applied = new Topic<(entry: LogEntry) => void>()
+  /** `machine.mirroring` may have changed: a Mirroring entry was applied (after `applied`), or a snapshot installed. */
+  readonly mirroring = new Topic<() => void>()
+  /** The role, the term or the leader has changed, or the node has begun to stop. */
+  readonly status = new Topic<() => void>()
   /** A synced write of the log has taken this long. */
   readonly synced = new Topic<(milliseconds: number) => void>()
   /** The driver counts time, this long after its timer was due; negative if before. */

@@ -198,7 +198,7 @@ describe('compaction by the leader', () => {
     const { clock, machine, schedule: compaction } = schedule()
     let forced = 0
     machine.compactionTarget = ({ historyMs }: RetentionPolicy) => (historyMs === Infinity ? forced : 7)
-    compaction.archived = () => 4
+    compaction.retain({ neededAfter: () => 4, release: () => undefined })
     await clock.advance(COMPACTION_INTERVAL_MS)
     assert.equal(compaction.due(), 4)
     forced = 6
@@ -207,7 +207,7 @@ describe('compaction by the leader', () => {
 
   it('does not wait for the archive while a disk is nearly full', async () => {
     const { clock, limit, schedule: compaction } = schedule()
-    compaction.archived = () => 4
+    compaction.retain({ neededAfter: () => 4, release: () => undefined })
     await clock.advance(COMPACTION_INTERVAL_MS)
     assert.equal(compaction.canWait, true)
     limit.isLow = true

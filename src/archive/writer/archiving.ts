@@ -1,6 +1,6 @@
 import { atMost, timeOfDay } from '../../clock.ts'
-import type { LogEntry } from '../../raft/types.ts'
 import type { Replica } from '../../replica/replica.ts'
+import { whileLeader } from '../../replica/while-leader.ts'
 import type { ArchiveStatus, SetArchiveRequest } from '../../wire/archive.ts'
 import { type ErrorDetail, invalid, refusalFor } from '../../wire/error-detail.ts'
 import type { ArchiveSettings } from '../../wire/mirroring.ts'
@@ -34,11 +34,10 @@ export class Archiving {
   readonly #load: () => Promise<typeof Runtime>
   #replayEnd = 0
   #journal: Journal | undefined
-  /** The setting for which this node has to write now. */
-  #duty: ArchiveSettings | undefined
+  /** Closes the journal, and removes its listener and the retention hold. Set while the archive is on. */
+  #turnOff: (() => void) | undefined
   #archiver: Archiver | undefined
   #failure = ''
-  #isStopped = false
 
   constructor(parts: ArchivingParts) {
     this.#parts = parts
@@ -55,25 +54,24 @@ export class Archiving {
     const { replica } = this.#parts
     this.#replayEnd = replica.view().lastIndex
     if (this.#setting === undefined) this.#file.remove()
-    else this.#openJournal(await this.#file.read())
-    replica.events.applied.subscribe((entry) => this.#applied(entry))
-    replica.onChange(() => this.#takeTurn())
-    replica.compaction.archived = () => this.#archived
-    replica.store.beforeCompaction = (revision) => {
-      const upTo = Math.min(revision, replica.machine.revision)
-      return this.#needs(upTo) ? this.#catchUp(upTo) : undefined
-    }
+    else this.#turnOn(await this.#file.read())
+    replica.events.mirroring.subscribe(() => this.#mirroringChanged())
+    whileLeader(
+      replica,
+      ({ archive }) => archive,
+      (signal, setting) => void this.#write(signal, setting),
+    )
   }
 
-  /** The revision after which the history is still needed. */
+  /** The revision after which the history is still needed. Until its archiver has started, a new leader keeps all of it. */
   get #archived(): number {
     return this.#setting === undefined ? Infinity : (this.#archiver?.neededRevision ?? 0)
   }
 
   /** True if this node leads, and a compaction to this revision would leave a gap in the archive. */
   #needs(revision: number): boolean {
-    const { machine, status } = this.#parts.replica
-    const isLeader = !this.#isStopped && status.role === 'leader'
+    const { isStopping, machine, status } = this.#parts.replica
+    const isLeader = !isStopping && status.role === 'leader'
     return isLeader && revision > Math.max(this.#archived, machine.compactedRevision)
   }
 
@@ -99,10 +97,9 @@ export class Archiving {
     await this.#archiver?.flush()
   }
 
+  /** Saves the journal, once the replica has stopped. */
   async stop(): Promise<void> {
-    this.#isStopped = true
-    this.#takeTurn()
-    this.#journal?.close()
+    this.#turnOff?.()
     await this.#file.written
   }
 
@@ -145,48 +142,50 @@ export class Archiving {
     return this.#parts.replica.machine.mirroring.archive
   }
 
-  #applied(entry: LogEntry): void {
-    if (this.#journal === undefined) {
-      if (this.#setting === undefined) return
-      this.#openJournal()
-    } else if (this.#setting === undefined) {
-      this.#journal.close()
-      this.#journal = undefined
+  #mirroringChanged(): void {
+    if (this.#setting !== undefined) {
+      if (this.#turnOff === undefined) this.#turnOn()
+    } else if (this.#turnOff !== undefined) {
+      this.#turnOff()
       this.#file.remove()
-    } else this.#journal.applied(entry, this.#parts.replica.machine)
-    this.#takeTurn()
+    }
   }
 
-  #openJournal(pages?: readonly JournalPage[]): void {
+  #turnOn(pages?: readonly JournalPage[]): void {
     const { clock, replica } = this.#parts
     const leads = (term: number): boolean => replica.status.role === 'leader' && replica.status.term === term
     const save = (page: JournalPage): void => this.#file.append(page)
-    this.#journal = new Journal(
-      replica.machine,
-      { now: () => timeOfDay(clock), replayEnd: this.#replayEnd, leads, save },
-      pages,
-    )
+    const parts = { now: () => timeOfDay(clock), replayEnd: this.#replayEnd, leads, save }
+    const journal = (this.#journal = new Journal(replica.machine, parts, pages))
+    const unsubscribe = replica.events.applied.subscribe((entry) => journal.applied(entry, replica.machine))
+    const removeHold = replica.compaction.retain({
+      neededAfter: () => this.#archived,
+      release: (revision) => {
+        const upTo = Math.min(revision, replica.machine.revision)
+        return this.#needs(upTo) ? this.#catchUp(upTo) : undefined
+      },
+    })
+    this.#turnOff = () => {
+      unsubscribe()
+      removeHold()
+      journal.close()
+      this.#journal = this.#turnOff = undefined
+    }
   }
 
-  #takeTurn(): void {
-    const { machine, status } = this.#parts.replica
-    // A leader has applied all that others may have archived once it has applied an entry of its own term.
-    const leads = !this.#isStopped && status.role === 'leader' && machine.applied.term === status.term
-    const duty = leads ? this.#setting : undefined
-    if (duty === this.#duty) return
-    this.#duty = duty
-    this.#archiver?.stop()
-    this.#archiver = undefined
-    this.#failure = ''
-    if (duty === undefined) return
-    this.#load()
-      .then((runtime) => {
-        if (this.#duty === duty)
-          this.#archiver ??= new runtime.Archiver(duty, this.#journal!, { ...this.#parts, ...runtime })
-      })
-      .catch((err: unknown) => {
-        this.#failure = String(err)
-        this.#parts.logger.error({ err }, 'cannot write the archive')
-      })
+  async #write(signal: AbortSignal, setting: ArchiveSettings): Promise<void> {
+    signal.addEventListener('abort', () => {
+      this.#archiver?.stop()
+      this.#archiver = undefined
+      this.#failure = ''
+    })
+    try {
+      const runtime = await this.#load()
+      if (!signal.aborted)
+        this.#archiver = new runtime.Archiver(setting, this.#journal!, { ...this.#parts, ...runtime })
+    } catch (err) {
+      if (!signal.aborted) this.#failure = String(err)
+      this.#parts.logger.error({ err }, 'cannot write the archive')
+    }
   }
 }

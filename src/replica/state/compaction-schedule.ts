@@ -1,5 +1,6 @@
 import type { Clock } from '../../clock.ts'
 import type { RetentionPolicy } from '../../kv/history/retention.ts'
+import type { ErrorDetail } from '../../wire/error-detail.ts'
 import type { HistoryLimit } from './history-limit.ts'
 import type { StateInForce } from './state-in-force.ts'
 
@@ -14,6 +15,14 @@ export const HOLD_MS = 60_000
 
 export interface CompactionSettings {
   readonly autoCompaction: boolean
+}
+
+/** A feature's claim on history that it has not processed yet. */
+export interface RetentionHold {
+  /** The revision after which the history is still needed. */
+  neededAfter(): number
+  /** A client wants to compact to this revision. Undefined if it need not wait; otherwise resolves to its refusal, if any. */
+  release(revision: number): Promise<ErrorDetail | undefined> | undefined
 }
 
 /** The policy that keeps what takes no more than `times` the space. */
@@ -31,13 +40,12 @@ function spaceOnly(
 
 /** Decides when history is compacted automatically, and to which revision. Only the leader proposes it. */
 export class CompactionSchedule {
-  /** The revision after which an archive still needs the history. */
-  archived = (): number => Infinity
   readonly #state: StateInForce
   readonly #clock: Clock
   readonly #settings: CompactionSettings
   readonly #limit: Pick<HistoryLimit, 'check' | 'isLow' | 'policy'>
   #lastAt: number
+  #retention: RetentionHold | undefined
   /** The revisions that clients read page by page, with the time up to which each is kept. */
   readonly #held = new Map<number, number>()
 
@@ -52,6 +60,16 @@ export class CompactionSchedule {
     this.#clock = clock
     this.#settings = settings
     this.#lastAt = clock.now()
+  }
+
+  get retention(): RetentionHold | undefined {
+    return this.#retention
+  }
+
+  /** Registers the retention hold, of which there is one at a time. Returns the function that removes it. */
+  retain(hold: RetentionHold): () => void {
+    this.#retention = hold
+    return () => (this.#retention = undefined)
   }
 
   /** Keeps a revision for a while, because a client reads page by page there. */
@@ -79,7 +97,7 @@ export class CompactionSchedule {
     // For an archive, and for clients that read page by page, history may grow to twice its limit, and no further.
     const most = machine.compactionTarget(spaceOnly(2, policy)) ?? 0
     // Otherwise an archive that is away would keep the disk full, and writes refused.
-    const archived = this.#limit.isLow ? Infinity : this.archived()
+    const archived = this.#limit.isLow ? Infinity : (this.#retention?.neededAfter() ?? Infinity)
     const target = Math.max(Math.min(wanted, this.#oldestHeld(), archived), most)
     if (target <= machine.compactedRevision) return undefined
     this.#lastAt = this.#clock.now()

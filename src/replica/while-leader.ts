@@ -1,0 +1,46 @@
+import type { Mirroring } from '../wire/mirroring.ts'
+import type { Replica } from './replica.ts'
+
+/**
+ * Runs `task` while this node leads and a setting is on. It starts once the node has applied an entry of its own term, and with
+ * it everything that earlier leaders committed. Its signal is aborted when the term, the role or the setting changes, or the node
+ * stops. The task starts and is aborted inside a replica event, so it must not call the driver synchronously.
+ *
+ * @param settingOf returns undefined while the feature is off. Results are compared with `===`.
+ * @returns the function that ends this for good
+ */
+export function whileLeader<Setting>(
+  replica: Pick<Replica, 'events' | 'isStopping' | 'machine' | 'status'>,
+  settingOf: (mirroring: Mirroring) => Setting | undefined,
+  task: (signal: AbortSignal, setting: Setting) => void,
+): () => void {
+  const { events } = replica
+  let current: { readonly setting: Setting; readonly term: number; readonly end: AbortController } | undefined
+
+  const update = (): void => {
+    const { role, term } = replica.status
+    const setting =
+      role === 'leader' && !replica.isStopping ? settingOf(replica.machine.mirroring) : undefined
+    if (setting === current?.setting && term === current?.term) return
+    current?.end.abort()
+    current = setting === undefined ? undefined : { setting, term, end: new AbortController() }
+    if (current !== undefined) start(current.end.signal, current.setting, term)
+  }
+
+  const start = (signal: AbortSignal, setting: Setting, term: number): void => {
+    if (replica.machine.applied.term === term) return task(signal, setting)
+    const unsubscribe = events.applied.subscribe((entry) => {
+      if (entry.term !== term) return
+      unsubscribe()
+      task(signal, setting)
+    })
+    signal.addEventListener('abort', unsubscribe)
+  }
+
+  const subscriptions = [events.status.subscribe(update), events.mirroring.subscribe(update)]
+  update()
+  return () => {
+    for (const unsubscribe of subscriptions) unsubscribe()
+    current?.end.abort()
+  }
+}
