@@ -1,0 +1,159 @@
+import type { Clock } from '../../clock.ts'
+import type { Holdings } from '../../wire/fast-writes.ts'
+import type { ServerResponse } from '../../wire/frames.ts'
+import type { Addresses } from './endpoints.ts'
+import type { Connector } from '../runtime.ts'
+import { mayBeSame } from '../../wire/kinship.ts'
+import type { FollowedCluster } from './followed-cluster.ts'
+import { NodeStream, type NodeStreamEvents } from './node-stream.ts'
+
+/** Milliseconds that a node has to say hello. */
+const PATIENCE_MS = 4000
+
+/** The pauses before a node is dialled again, at first and at most, in milliseconds. They double. */
+const FIRST_PAUSE_MS = 100
+const LONGEST_PAUSE_MS = 30_000
+
+/** Milliseconds for which an address is left alone that leads to a node with another stream, or of another cluster. */
+const USELESS_MS = 60_000
+
+/** An address that is not dialled for now. */
+interface Rest {
+  readonly until: number
+  readonly pauseMs: number
+}
+
+export interface MemberEvents extends Pick<NodeStreamEvents, 'answered' | 'held'> {
+  /** The stream has closed, or owes a response and has gone quiet. */
+  failed(stream: NodeStream): void
+}
+
+/**
+ * A stream to each member, for the copies of fast writes and for reads that need not go to the leader. They are opened when the
+ * first such call is made. A copy gets lost if its node cannot be reached. Then the write takes as long as any other.
+ */
+export class MemberStreams implements NodeStreamEvents {
+  readonly #cluster: FollowedCluster
+  readonly #addresses: Addresses
+  readonly #connector: Connector
+  readonly #clock: Clock
+  readonly #events: MemberEvents
+  /** By address. */
+  readonly #streams = new Map<string, NodeStream>()
+  readonly #rests = new Map<string, Rest>()
+  #closed = false
+
+  constructor(
+    cluster: FollowedCluster,
+    addresses: Addresses,
+    connector: Connector,
+    clock: Clock,
+    events: MemberEvents,
+  ) {
+    this.#cluster = cluster
+    this.#addresses = addresses
+    this.#connector = connector
+    this.#clock = clock
+    this.#events = events
+  }
+
+  /** Includes those that have not said hello yet. */
+  get streams(): Iterable<NodeStream> {
+    return this.#streams.values()
+  }
+
+  /**
+   * Sends a copy of a write to each node but the leader. Returns false if none of them is connected.
+   *
+   * @param leader the stream to the leader
+   * @param size that of the request, in bytes
+   */
+  copy(id: number, command: Uint8Array, size: number, leader: NodeStream): boolean {
+    const { leader: hint } = leader.hello!
+    let isSent = false
+    for (const stream of this.#streams.values()) {
+      const { hello } = stream
+      if (hello === undefined || hello.nodeId === hint?.id || stream.congested) continue
+      if (!mayBeSame(hello, leader.hello!)) continue
+      stream.add({ id, body: { type: 'hold', command } }, size)
+      isSent = true
+    }
+    return isSent
+  }
+
+  /** Sends the requests that were collected. */
+  flush(): void {
+    for (const stream of this.#streams.values()) stream.flush()
+  }
+
+  /** Opens the streams that are missing. */
+  open(): void {
+    if (this.#closed) return
+    for (const endpoint of [...this.#addresses.given, ...this.#addresses.told]) {
+      const isAwake = (this.#rests.get(endpoint)?.until ?? 0) <= this.#clock.now()
+      if (isAwake && !this.#streams.has(endpoint)) this.#dial(endpoint)
+    }
+  }
+
+  /** Drops all streams, because another cluster has taken the place of theirs. */
+  startAnew(): void {
+    for (const stream of this.#streams.values()) stream.close()
+    this.#streams.clear()
+    this.#rests.clear()
+  }
+
+  close(): void {
+    this.#closed = true
+    this.startAnew()
+  }
+
+  // ---- events of the streams ----
+
+  greeted(stream: NodeStream): void {
+    const { endpoint } = stream.target
+    const { nodeId } = stream.hello!
+    const isStrange = this.#cluster.met(endpoint, stream.hello!) !== undefined
+    // The client may have moved on to the node's cluster just now, and dropped this stream with the others.
+    if (this.#streams.get(endpoint) !== stream) return
+    const isKnown = [...this.#streams.values()].some(
+      (other) => other !== stream && other.hello?.nodeId === nodeId,
+    )
+    if (!isKnown && !isStrange) this.#rests.delete(endpoint)
+    else {
+      stream.close()
+      this.#streams.delete(endpoint)
+      this.#rests.set(endpoint, { until: this.#clock.now() + USELESS_MS, pauseMs: FIRST_PAUSE_MS })
+    }
+  }
+
+  held(stream: NodeStream, holdings: readonly Holdings[]): void {
+    this.#events.held(stream, holdings)
+  }
+
+  answered(stream: NodeStream, responses: readonly ServerResponse[]): void {
+    this.#events.answered(stream, responses)
+  }
+
+  quiet(stream: NodeStream): void {
+    this.#events.failed(stream)
+  }
+
+  lost(stream: NodeStream): void {
+    const { endpoint } = stream.target
+    if (this.#streams.get(endpoint) === stream) this.#streams.delete(endpoint)
+    const pauseMs = this.#rests.get(endpoint)?.pauseMs ?? FIRST_PAUSE_MS
+    const next = Math.min(2 * pauseMs, LONGEST_PAUSE_MS)
+    this.#rests.set(endpoint, { until: this.#clock.now() + pauseMs, pauseMs: next })
+    this.#events.failed(stream)
+  }
+
+  told(): void {}
+  drained(): void {}
+  revived(): void {}
+
+  #dial(endpoint: string): void {
+    const target = { endpoint, forward: false }
+    const stream = new NodeStream(target, this.#connector, this.#clock, PATIENCE_MS, this)
+    this.#streams.set(endpoint, stream)
+  }
+}
