@@ -40,7 +40,7 @@ export interface ArchiverParts {
 }
 
 /**
- * Writes the archive while this node leads. One routine appends the changes. Another one looks after the bases, so that a large
+ * Writes the archive until its signal is aborted. One routine appends the changes. Another one looks after the bases, so that a large
  * base holds up no change.
  *
  * It learns from the target where to go on, and writes only what is committed. So a former leader that is still at work does no harm.
@@ -49,11 +49,9 @@ export class Archiver {
   readonly #settings: ArchiveSettings
   readonly #journal: Journal
   readonly #parts: ArchiverParts
-  readonly #stopped = new AbortController()
+  readonly #signal: AbortSignal
   readonly #changes: Routine
   readonly #upkeep: Routine
-  /** Looks at the lag, because the other two never end while a target hangs. */
-  readonly #watchdog: Routine
   #archive: Archive | undefined
   /** The end of the changes at the target; undefined until it has answered. */
   #position: FeedPosition | undefined
@@ -74,7 +72,8 @@ export class Archiver {
   #warning = ''
   #complainedAt: number | undefined
 
-  constructor(settings: ArchiveSettings, journal: Journal, parts: ArchiverParts) {
+  constructor(settings: ArchiveSettings, journal: Journal, signal: AbortSignal, parts: ArchiverParts) {
+    this.#signal = signal
     this.#settings = settings
     this.#journal = journal
     this.#parts = parts
@@ -82,11 +81,11 @@ export class Archiver {
     const { lagMs } = settings
     const ended = (): void => this.#logHealth()
     // Half of the lag is left for the upload.
-    this.#changes = new Routine(parts.clock, lagMs / 2, () => this.#writeChanges(), ended)
-    this.#upkeep = new Routine(parts.clock, this.#upkeepMs, () => this.#keepUp(), ended)
-    this.#watchdog = new Routine(parts.clock, this.#upkeepMs, async () => {}, ended)
+    this.#changes = new Routine(parts.clock, signal, lagMs / 2, () => this.#writeChanges(), ended)
+    this.#upkeep = new Routine(parts.clock, signal, this.#upkeepMs, () => this.#keepUp(), ended)
     void this.#changes.run()
-    void this.#watchdog.run()
+    // This one looks at the lag, because the other two never end while a target hangs.
+    void new Routine(parts.clock, signal, this.#upkeepMs, async () => {}, ended).run()
   }
 
   get #now(): number {
@@ -137,19 +136,12 @@ export class Archiver {
     return atMost(this.#parts.clock, FLUSH_MS, flushed)
   }
 
-  stop(): void {
-    this.#changes.stop()
-    this.#upkeep.stop()
-    this.#watchdog.stop()
-    this.#stopped.abort()
-  }
-
   // ---- changes ----
 
   async #writeChanges(): Promise<void> {
     const { location, folder } = this.#settings
     const { compression, openStore, replica } = this.#parts
-    this.#archive ??= new Archive(await openStore(location, { signal: this.#stopped.signal }), folder, {
+    this.#archive ??= new Archive(await openStore(location, { signal: this.#signal }), folder, {
       compression,
       randomBytes: replica.randomBytes,
     })
@@ -191,7 +183,7 @@ export class Archiver {
    */
   async #leaveFolder(conflict: string): Promise<never> {
     const { author, logger, replica } = this.#parts
-    this.#stopped.signal.throwIfAborted()
+    this.#signal.throwIfAborted()
     const folder = newArchiveFolder(author.clusterName, this.#now, replica.randomBytes(4))
     const result = await replica.store.mirror({ type: 'setArchive', archive: { ...this.#settings, folder } })
     const message = `cannot continue the folder ${this.#settings.folder}, because ${conflict}`
@@ -204,7 +196,7 @@ export class Archiver {
     const { machine, store } = this.#parts.replica
     const { sequence } = this.#position!
     const { trimmed, hasOlder } = machine.mirroring.events
-    if (this.#broken !== undefined || this.#losses > 0 || this.#stopped.signal.aborted) return
+    if (this.#broken !== undefined || this.#losses > 0 || this.#signal.aborted) return
     // If the entry is lost, the next round repeats it.
     if (hasOlder ? hadOlder : sequence > trimmed) void store.mirror({ type: 'archived', sequence })
   }
@@ -268,7 +260,7 @@ export class Archiver {
     const { clock, replica } = this.#parts
     while (clock.now() >= this.#turnEndsAt || replica.machine.isBusy) {
       await new Promise<void>((resolve) => clock.soon(resolve))
-      this.#stopped.signal.throwIfAborted()
+      this.#signal.throwIfAborted()
       this.#turnEndsAt = clock.now() + TURN_MS
     }
     return feed.read(replica.machine, upTo)
@@ -289,7 +281,7 @@ export class Archiver {
       this.#baseRevision = snapshot.meta.revision
       // A copy may have begun meanwhile.
       if (isCopying(snapshot.meta.mirroring)) return await snapshot.close()
-      await storeBase(archive, snapshot, author, this.#now, this.#stopped.signal)
+      await storeBase(archive, snapshot, author, this.#now, this.#signal)
       const { revision, position, mirroring } = snapshot.meta
       if (this.neededRevision <= revision && !this.#isComplete(this.#position!))
         this.#position = { revision, sequence: mirroring.events.count, index: position.index }
@@ -315,7 +307,7 @@ export class Archiver {
   async #look(archive: Archive): Promise<Catalog> {
     const written = this.neededRevision
     const { catalog, hasLostEvents } = await archive.audit()
-    this.#stopped.signal.throwIfAborted()
+    this.#signal.throwIfAborted()
     if (hasLostEvents) this.#losses++
     this.#review(catalog, Math.max(written, this.#skippedTo))
     return catalog

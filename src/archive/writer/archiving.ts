@@ -175,14 +175,13 @@ export class Archiving {
 
   async #write(signal: AbortSignal, setting: ArchiveSettings): Promise<void> {
     signal.addEventListener('abort', () => {
-      this.#archiver?.stop()
       this.#archiver = undefined
       this.#failure = ''
     })
     try {
       const runtime = await this.#load()
       if (!signal.aborted)
-        this.#archiver = new runtime.Archiver(setting, this.#journal!, { ...this.#parts, ...runtime })
+        this.#archiver = new runtime.Archiver(setting, this.#journal!, signal, { ...this.#parts, ...runtime })
     } catch (err) {
       if (!signal.aborted) this.#failure = String(err)
       this.#parts.logger.error({ err }, 'cannot write the archive')

@@ -5,20 +5,28 @@ export class Routine {
   /** The reason why the last run failed; empty if it did not. */
   error = ''
   readonly #clock: Clock
+  readonly #signal: AbortSignal
   readonly #intervalMs: number
   readonly #work: () => Promise<void>
   readonly #ended: () => void
   #last = Promise.resolve()
   #isQueued = false
-  #isStopped = false
   #timer: Timer | undefined
 
   /** @param ended is called after each run */
-  constructor(clock: Clock, intervalMs: number, work: () => Promise<void>, ended: () => void) {
+  constructor(
+    clock: Clock,
+    signal: AbortSignal,
+    intervalMs: number,
+    work: () => Promise<void>,
+    ended: () => void,
+  ) {
     this.#clock = clock
     this.#intervalMs = intervalMs
     this.#work = work
     this.#ended = ended
+    this.#signal = signal
+    signal.addEventListener('abort', () => this.#timer?.cancel())
   }
 
   /** Runs it now. Resolves after a run that began after this call, and never rejects. */
@@ -28,13 +36,8 @@ export class Routine {
     return this.#last
   }
 
-  stop(): void {
-    this.#isStopped = true
-    this.#timer?.cancel()
-  }
-
   async #run(): Promise<void> {
-    if (this.#isStopped) return
+    if (this.#signal.aborted) return
     this.#isQueued = false
     this.#timer?.cancel()
     const nextAt = this.#clock.now() + this.#intervalMs
@@ -42,7 +45,7 @@ export class Routine {
       () => '',
       (error: Error) => error.message || String(error),
     )
-    if (this.#isStopped) return
+    if (this.#signal.aborted) return
     this.#ended()
     this.#timer = this.#clock.after(
       this.error ? this.#intervalMs : Math.max(0, nextAt - this.#clock.now()),
