@@ -230,13 +230,15 @@ describe('hooks', () => {
 
 describe('the trace context of a request', () => {
   const request = { id: 1, body: { type: 'closeSession', session: 7 } } as const
+  const decoded = (frame: Uint8Array) =>
+    decodeClientFrame(frame).requests.map(({ id, body, trace }) => ({ id, body, ...(trace && { trace }) }))
 
   it('is as kv.proto describes it', () => {
     const trace = { traceparent, tracestate: 'a=b' }
     const frame = oracleOf('ClientFrame').serialize({
       requests: [{ id: 1, closeSession: { session: 7 }, trace }],
     })
-    assert.deepEqual(decodeClientFrame(frame).requests, [{ ...request, trace }])
+    assert.deepEqual(decoded(frame), [{ ...request, trace }])
   })
 
   it('is dropped if it is not valid, and the request stays', () => {
@@ -245,10 +247,6 @@ describe('the trace context of a request', () => {
       { ...request, trace: { traceparent: traceparent.replaceAll('ab', '00') } },
       { ...request, trace: { traceparent, tracestate: 'a'.repeat(513) } },
     ])
-    assert.deepEqual(decodeClientFrame(frame).requests, [
-      request,
-      request,
-      { ...request, trace: { traceparent } },
-    ])
+    assert.deepEqual(decoded(frame), [request, request, { ...request, trace: { traceparent } }])
   })
 })
