@@ -54,10 +54,10 @@ export class RequestObserver {
     const { leader, method, span } = request
     const ms = clock.now() - request.startedAt
     const durations = method.name === undefined ? undefined : this.meter.count(method.name)
-    // The duration and the failure of a forwarded request are the leader's to count.
+    if (error !== undefined && error !== request.leaderError) this.meter.failed(error)
+    // The duration of a forwarded request is the leader's to count.
     if (leader === undefined) {
       if (error === undefined) durations?.add(ms)
-      else this.meter.failed(error)
       // Changes of members and the like are slow by nature.
       if (method.name === undefined) return
     }

@@ -68,6 +68,8 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
   attempts = 0
   /** The node to which the current attempt was forwarded. */
   leader: LeaderHint | undefined
+  /** The error that the leader has responded with. The leader has counted it. */
+  leaderError: ErrorDetail | undefined
   /** The times at which the first and the current attempt began, in milliseconds; 0 while they are not needed. */
   startedAt = 0
   attemptedAt = 0
@@ -107,6 +109,11 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
 
   fail(error: ErrorDetail): void {
     this.#completion.failed(this, error)
+  }
+
+  failAtLeader(error: ErrorDetail): void {
+    this.leaderError = error
+    this.fail(error)
   }
 
   held(holding: Holding): void {
