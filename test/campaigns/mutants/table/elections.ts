@@ -246,8 +246,8 @@ export const ELECTIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/follower.ts',
-        find: `  leave(): void {\n    this.#state.forgetLeader()\n`,
-        replace: `  leave(): void {\n    this.#ticksSinceLeader = 0\n`,
+        find: `    this.reads.refuseAll()\n    this.#state.forgetLeader()\n`,
+        replace: `    this.reads.refuseAll()\n    this.#ticksSinceLeader = 0\n`,
       },
     ],
     caughtBy: tests('raft/servers', 'raft/elections', 'raft/liveness'),

@@ -30,8 +30,8 @@ export const MEMBERS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/voting/quorum.ts',
-        find: `      reachedByMajority(this.configuration.voters, by),`,
-        replace: `      reachedByMajority([...this.configuration.voters, ...this.configuration.learners], by),`,
+        find: `    const reached = reachedByMajority(voters, by)`,
+        replace: `    const reached = reachedByMajority([...voters, ...this.configuration.learners], by)`,
       },
     ],
     caughtBy: changingModel(3),
@@ -42,8 +42,8 @@ export const MEMBERS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/voting/quorum.ts',
-        find: `      reachedByMajority(this.configuration.outgoing, by),`,
-        replace: `      reachedByMajority([], by),`,
+        find: `Math.min(reached, reachedByMajority(outgoing, by))`,
+        replace: `Math.min(reached, reachedByMajority([], by))`,
       },
     ],
     caughtBy: changingModel(3),

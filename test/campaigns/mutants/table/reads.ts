@@ -72,8 +72,8 @@ export const READS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/leader.ts',
-        find: `    if (!this.#reads.begin(commitIndex)) return\n`,
-        replace: `    if (!this.#reads.begin(this.#state.lastApplied)) return\n`,
+        find: `    this.#reads.begin(this.#state.commitIndex)\n`,
+        replace: `    this.#reads.begin(this.#state.lastApplied)\n`,
       },
     ],
     caughtBy: model(3),
