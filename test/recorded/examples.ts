@@ -137,6 +137,13 @@ const LEASE_MESSAGES: readonly Message[] = [
   { type: 'heartbeat', ...envelope, leaderCommit: 300, readContext: 5, leaseFrom: 1000 },
   { type: 'heartbeatReply', ...envelope, readContext: 5, leaseUntil: 1882 },
 ]
+/** As large as a node makes it. */
+const context = 2 ** 52 - 1
+const READ_MESSAGES: readonly Message[] = [
+  { type: 'readIndex', ...envelope, context },
+  { type: 'readIndexReply', ...envelope, context, index: 300, leaderCommit: 298 },
+  { type: 'heartbeatReply', ...envelope, readContext: 5, scannedRevision: 300 },
+]
 const hello: Hello = {
   ...{
     protocolMin: 1,
@@ -198,6 +205,14 @@ const helloOfNode = { protocol: 1, clusterId, ancestors: [], nodeId: 'n1', leade
 const serverHello = {
   encode: frames.encodeServerHello,
   decode: (bytes: Uint8Array) => frames.decodeServerFrame(bytes).hello!,
+}
+const forwardedResult = {
+  encode: ({ applied, term }: { applied: number; term: number }) => {
+    const writer = new frames.ServerFrameWriter()
+    writer.result(1, answered)
+    return writer.take(applied, term)
+  },
+  decode: frames.decodeServerFrame,
 }
 const serverFrame = {
   encode: (body: ServerResponseBody) => {
@@ -329,6 +344,16 @@ export const EXAMPLES: readonly Example[] = [
   example('client: a copy of a fast write', clientFrame, [
     { id: 1, body: { type: 'hold', command: fastCommand } },
   ]),
+  ...READ_MESSAGES.map((each) =>
+    example(`between nodes: ${each.type} for reads at followers`, peerFrame, {
+      messages: [each],
+      logBatch: 300,
+    }),
+  ),
+  example('client: a forwarded write', clientFrame, [
+    { id: 1, body: REQUESTS[0]!, peerName: 'ann', authorization: 'Bearer t' },
+  ]),
+  example('server: the result of a forwarded write', forwardedResult, { applied: 300, term: 4 }),
   example('server: hello', serverHello, helloOfNode),
   example('server: hello, with members', serverHello, { ...helloOfNode, members: ['n1:7001'] }),
   example('server: hello, of a restored cluster', serverHello, { ...helloOfNode, ancestors: [clusterId] }),

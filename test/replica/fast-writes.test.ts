@@ -12,6 +12,7 @@ import type { Holding } from '../../src/wire/fast-writes.ts'
 import { encodeCommand, encodeSessionChange, withUser } from '../../src/wire/command.ts'
 import { WHOLE_RANGE } from '../../src/wire/range.ts'
 import { fastPut } from '../nilext/support.ts'
+import { heartbeat, heartbeatReply, readIndex } from '../raft/support/messages.ts'
 import { Driven, RecordedRead } from './support/driven.ts'
 
 const NO_CONFLICT = { conflictIndex: 0, conflictTerm: 0 }
@@ -228,6 +229,27 @@ describe('a leader', () => {
     assert.deepEqual([of.answers, other.answers], [[], [undefined]])
     await driven.agree(appends)
     assert.deepEqual(of.answers, ['v'])
+  })
+
+  it('gives followers a read index that covers the writes that it holds', async () => {
+    const { driven, client, session } = await leading(THREE)
+    driven.driver.write(client.write(1, session, 'a'))
+    await driven.clock.settle()
+    await driven.receive(readIndex())
+    const reply = driven.takeSent().find((sent) => sent.type === 'readIndexReply')!
+    assert.deepEqual([client.heard, reply.index], [['1 held'], reply.leaderCommit + 1])
+  })
+
+  it('serves no read of a held key that is confirmed in the cycle in which it steps down', async () => {
+    const { driven, client, session } = await leading(THREE)
+    driven.driver.write(client.write(1, session, 'a'))
+    await driven.clock.settle()
+    const [held, other] = [new RecordedRead('a'), new RecordedRead('b')]
+    for (const read of [held, other]) driven.driver.read(read)
+    await driven.clock.settle()
+    const { term, readContext } = driven.takeSent().findLast((sent) => sent.type === 'heartbeat')!
+    await driven.receive(heartbeatReply({ term, readContext }), heartbeat({ from: 'n3', term: term + 1 }))
+    assert.deepEqual([held.code, held.answers.length, other.answers], ['NOT_LEADER', 1, [undefined]])
   })
 
   it('refuses the reads that wait when another node leads: that one knows what is done', async () => {

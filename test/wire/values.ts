@@ -306,6 +306,14 @@ export const message: fc.Arbitrary<Message> = fc.oneof(
     transfer: fc.constant(true as const),
   }),
   fc.record({ type: fc.constant('timeoutNow' as const), ...envelope }),
+  fc.record({ type: fc.constant('readIndex' as const), ...envelope, context: uint }),
+  fc.record({
+    type: fc.constant('readIndexReply' as const),
+    ...envelope,
+    context: uint,
+    index: uint,
+    leaderCommit: uint,
+  }),
   fc.record({
     type: fc.constantFrom('preVoteReply' as const, 'voteReply' as const),
     ...envelope,
@@ -358,6 +366,7 @@ export const message: fc.Arbitrary<Message> = fc.oneof(
       readContext: uint,
       lowSpaceBytes: fc.integer({ min: 1, max: 2 ** 40 }),
       leaseUntil: fc.integer({ min: 1 }),
+      scannedRevision: fc.integer({ min: 1 }),
     },
     { requiredKeys: ['type', 'from', 'to', 'term', 'readContext'] },
   ),
