@@ -197,9 +197,9 @@ describe('a leader that is asked for a read index', () => {
 
 describe('a commit index that comes without entries', () => {
   for (const [how, tell] of Object.entries({
-    'with a forwarded write': (lone: Lone, term: number, index: number) =>
+    'with a forwarded write': (lone: Lone, term: number, index: number): void =>
       void lone.server.step({ type: 'committed', term, index }),
-    'with a read index': (lone: Lone, term: number, leaderCommit: number) =>
+    'with a read index': (lone: Lone, term: number, leaderCommit: number): void =>
       void lone.receive(readIndexReply({ term, leaderCommit })),
   })) {
     it(`${how} counts only as far as the log is known to match that of this term's leader`, () => {

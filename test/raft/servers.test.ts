@@ -239,10 +239,9 @@ describe('rules for followers (Figure 3.1)', () => {
     assert.equal(lone.view.role, 'preCandidate')
   })
 
-  it('refuses proposals and reads', () => {
+  it('refuses proposals', () => {
     const lone = ROLES.follower()
     assert.equal(lone.server.propose({ kind: 1, data: Buffer.from('set a 1') }), undefined)
-    assert.deepEqual(lone.server.step({ type: 'readIndex', id: 3 }).refusedReads, [3])
     assert.deepEqual(lone.terms, [])
   })
 

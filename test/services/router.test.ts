@@ -57,7 +57,7 @@ class Incoming implements IncomingStream {
   readonly congested = false
   readonly full = false
   listener!: IncomingListener
-  send = (_frame: Uint8Array): void => {}
+  send: (frame: Uint8Array) => void = () => {}
   hear = (listener: IncomingListener): void => void (this.listener = listener)
   end(): void {}
   fail = (): void => assert.fail('the stream is valid')

@@ -73,7 +73,7 @@ describe('client frames', () => {
   it('with several bodies in a request mean the last one, as a oneof does', () => {
     const request = Buffer.from('0801' + '2200' + '2a020807', 'hex')
     const { requests } = decodeClientFrame(Buffer.concat([Buffer.from([0x12, request.length]), request]))
-    assert.deepEqual(requests, [{ id: 1, body: { type: 'closeSession', session: 7 } }])
+    assert.deepEqual(normal(requests), [{ id: 1, body: { type: 'closeSession', session: 7 } }])
   })
 })
 
