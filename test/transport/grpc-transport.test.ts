@@ -29,7 +29,7 @@ const ELECTION_MS = 300
 const GARBAGE = Buffer.from('this is not protobuf')
 const hello = (from: string, to: string, protocol = PEER_PROTOCOL): Uint8Array =>
   encodeHello(
-    helloTo({ id: from, incarnation: 1, clientAddress: '', clusterId: CLUSTER, protocol }, to, {
+    helloTo({ id: from, incarnation: 1, clientAddress: '', clusterId: CLUSTER, protocol, features: [] }, to, {
       starts: [],
       inMajority: false,
       isNew: false,
