@@ -6,19 +6,15 @@ import type { LogIndex } from './types.ts'
  * of its entries may have been replaced since, so this class decides which entries the write still covers.
  */
 export class Durability {
-  #persistedIndex: LogIndex
+  /** Every entry up to here is on disk, exactly as in the current log. */
+  persistedIndex: LogIndex
   #lastWriteId = 0
   #persistedWriteId = 0
   /** Writes in progress, in order, each with the last index that it still covers. */
   readonly #waiting: { id: number; upTo: LogIndex }[] = []
 
   constructor(persistedIndex: LogIndex) {
-    this.#persistedIndex = persistedIndex
-  }
-
-  /** Every entry up to here is on disk, exactly as in the current log. */
-  get persistedIndex(): LogIndex {
-    return this.#persistedIndex
+    this.persistedIndex = persistedIndex
   }
 
   /** The id of the newest write. */
@@ -45,7 +41,7 @@ export class Durability {
 
   /** The entries from `from` on are being replaced, so no earlier write covers those indexes any longer. */
   truncated(from: LogIndex): void {
-    this.#persistedIndex = Math.min(this.#persistedIndex, from - 1)
+    this.persistedIndex = Math.min(this.persistedIndex, from - 1)
     for (const write of this.#waiting) write.upTo = Math.min(write.upTo, from - 1)
   }
 
@@ -57,7 +53,7 @@ export class Durability {
     )
     this.#persistedWriteId = writeId
     while (this.#waiting.length > 0 && this.#waiting[0]!.id <= writeId) {
-      this.#persistedIndex = Math.max(this.#persistedIndex, this.#waiting.shift()!.upTo)
+      this.persistedIndex = Math.max(this.persistedIndex, this.#waiting.shift()!.upTo)
     }
   }
 }

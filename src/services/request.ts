@@ -37,7 +37,7 @@ export interface Responder<Result> {
   readonly leaderWaitMs?: number
   /** Given for a stream. Its client follows the leader itself, and gets results as they are. A node's also gets the commit index. */
   readonly stream?: 'client' | 'node'
-  /** Given if the call is in the method's unary form. Then it is forwarded as it is: both ends may know more than this node. */
+  /** Given if the call is in the method's unary form. Then a unary call forwards it as it is: both ends may know more than this node. */
   readonly call?: { readonly request: Uint8Array; answer(response: Uint8Array): void }
   succeeded(result: Result, request: Request<unknown, Result>): void
   failed(error: ErrorDetail, id: number): void

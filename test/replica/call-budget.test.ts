@@ -11,10 +11,10 @@ import type { Calls, RequestCalls } from './support/count-calls.ts'
  * when the path gets shorter. `BALSA_SHOW_CALLS=40` prints the 40 most called functions.
  */
 const BUDGETS = {
-  put: { leader: 2150, follower: 950 },
-  get: { leader: 875, follower: 290 },
-  'put at a follower': { leader: 2500, follower: 2000 },
-  'get at a follower': { leader: 875, follower: 875 },
+  put: { leader: 1100, follower: 670 },
+  get: { leader: 550, follower: 205 },
+  'put at a follower': { leader: 1170, follower: 800 },
+  'get at a follower': { leader: 160, follower: 400 },
 }
 
 const PROGRAM = fileURLToPath(new URL('support/count-calls.ts', import.meta.url))
