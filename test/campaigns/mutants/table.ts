@@ -6,6 +6,7 @@ import { LEASE_READS } from './table/lease-reads.ts'
 import { LEASES } from './table/leases.ts'
 import { MEMBERS } from './table/members.ts'
 import { MEMORY } from './table/memory.ts'
+import { READING } from './table/reading.ts'
 import { READS } from './table/reads.ts'
 import { RECOVERY } from './table/recovery.ts'
 import { REPLICATION } from './table/replication.ts'
@@ -24,6 +25,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...REPLICATION,
   ...MEMBERS,
   ...READS,
+  ...READING,
   ...LEASE_READS,
   ...DURABILITY,
   ...FAST_WRITES,

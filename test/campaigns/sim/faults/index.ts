@@ -4,7 +4,7 @@ import type { Fault } from './fault.ts'
 import { MEMBER_FAULTS } from './members.ts'
 import { NETWORK_FAULTS } from './network.ts'
 import { NODE_FAULTS } from './node.ts'
-import { PARTITIONS } from './partitions.ts'
+import { PARTITIONS, STRANDED_READER } from './partitions.ts'
 import { SESSION_FAULTS } from './session.ts'
 
 /** The faults of machines and networks, which apply to any cluster. */
@@ -20,4 +20,5 @@ export const FAULTS: readonly Fault<World>[] = Object.freeze([
   ...MACHINE_FAULTS,
   ...SESSION_FAULTS,
   ...MEMBER_FAULTS,
+  STRANDED_READER,
 ])

@@ -1,4 +1,5 @@
 import type { Dice } from '../engine/dice.ts'
+import type { World } from '../world.ts'
 import type { Ending, Fault, FaultTarget } from './fault.ts'
 
 type Cut = readonly [from: string, to: string]
@@ -100,6 +101,21 @@ const flapping: Fault = {
       over = true
       ending?.()
     }
+  },
+}
+
+/** The leader is cut off together with a node that has clients of its own, and keeps requesting read indexes. */
+export const STRANDED_READER: Fault<World> = {
+  name: 'stranded-reader',
+  weight: 3,
+  leastNodes: 5,
+  lastsMs: 2500,
+  apply(world, dice) {
+    const leader = world.leader ?? world.anyNode(dice)
+    const { node } = dice.pick(world.unaryClients.filter((client) => client.node.id !== leader))
+    const stranded = [leader, node.id]
+    const others = world.ids.filter((id) => !stranded.includes(id))
+    return block(world, dice, between(stranded, others))
   },
 }
 

@@ -25,8 +25,8 @@ const NEEDS_LEADER: readonly Field[] = [['hasleader', 'true']]
  */
 export class UnaryClient {
   readonly name: string
+  readonly node: SimulatedNode
   readonly #world: World
-  readonly #node: SimulatedNode
   readonly #process: Process
   readonly #dial: Dial
   #working = 0
@@ -35,7 +35,7 @@ export class UnaryClient {
   constructor(world: World, name: string, node: SimulatedNode) {
     this.name = name
     this.#world = world
-    this.#node = node
+    this.node = node
     this.#process = new Process(name, world.events)
     this.#dial = world.network.dialer(this.#process, CLIENT_PATIENCE_MS)
   }
@@ -75,7 +75,7 @@ export class UnaryClient {
           ? this.#choose(dice, isEtcd, `${name}-${number}`)
           : { type: 'get', keys: [chased], stale: false }
       const headers = isEtcd && dice.chance(0.5) ? NEEDS_LEADER : []
-      const [began, before, starts] = [events.now, ledger.now, this.#node.starts]
+      const [began, before, starts] = [events.now, ledger.now, this.node.starts]
       this.#working++
       const outcome = await this.#call(asked, isEtcd ? forEtcd(asked) : forBalsa(asked), headers)
       this.#working--
@@ -83,8 +83,8 @@ export class UnaryClient {
       if (outcome.type === 'unknown') life++
       if (outcome.type !== 'ok') continue
       world.countRequest(isEtcd ? 'etcd calls' : 'unary calls')
-      const { id, replica } = this.#node
-      if (isWrite(asked) && replica !== undefined && starts === this.#node.starts)
+      const { id, replica } = this.node
+      if (isWrite(asked) && replica !== undefined && starts === this.node.starts)
         world.invariants.hasOwnWrite(id, outcome.answer.revision, replica.machine.revision)
     }
   }
@@ -98,7 +98,7 @@ export class UnaryClient {
           code: statusName(code),
           message,
         })
-      const call = callOver(this.#dial, clientAddress(this.#node.id), path, request, headers, {
+      const call = callOver(this.#dial, clientAddress(this.node.id), path, request, headers, {
         answered(response) {
           timer.cancel()
           resolve({ type: 'ok', answer: translation.answerOf(response) })

@@ -1,0 +1,126 @@
+import { type Mutant, simulation, tests } from '../mutant.ts'
+
+/** Mistakes in reads at followers and learners (§6.4), and in forwarded writes. */
+export const READING: readonly Mutant[] = [
+  {
+    name: 'replica-read-one-entry-early',
+    mistake: 'A follower serves a read before it has applied the last entry of its read index',
+    edits: [
+      {
+        file: 'src/raft/reads.ts',
+        find: `this.#indexed[0]!.index <= this.#state.lastApplied`,
+        replace: `this.#indexed[0]!.index <= this.#state.lastApplied + 1`,
+      },
+    ],
+    caughtBy: simulation(3, 10),
+  },
+  {
+    name: 'replica-read-misses-fast-write',
+    mistake: 'The read index does not cover fast writes that are acknowledged, but not committed',
+    edits: [
+      {
+        file: 'src/raft/leader.ts',
+        find: `Math.max(leaderCommit, options.heldWrites?.newestPromised() ?? 0)`,
+        replace: `Math.min(leaderCommit, options.heldWrites?.newestPromised() || Infinity)`,
+      },
+    ],
+    caughtBy: simulation(3, 20),
+  },
+  {
+    name: 'replica-read-shares-earlier-index',
+    mistake: 'Reads that arrive while a read index is requested share that index',
+    edits: [
+      {
+        file: 'src/raft/reads.ts',
+        find: `this.#indexed.push({ index, ids: this.#requested.ids, since: this.#ticks })`,
+        replace: `this.#indexed.push({ index, ids: [...this.#requested.ids, ...this.#waiting.splice(0)], since: this.#ticks })`,
+      },
+    ],
+    caughtBy: simulation(3, 20),
+  },
+  {
+    name: 'replica-read-without-majority',
+    mistake: 'A leader gives out a read index although it and the requesting node are no majority',
+    edits: [
+      {
+        file: 'src/raft/leader.ts',
+        find: `(voter === id || voter === from ? 1 : 0)) === 1`,
+        replace: `(voter === id || voter === from ? 1 : 0)) >= 0`,
+      },
+    ],
+    caughtBy: simulation(5, 20, ['stranded-reader']),
+  },
+  {
+    name: 'replica-read-before-term-commits',
+    mistake: 'A new leader gives out a read index before its first commit tells it what is committed',
+    edits: [
+      {
+        file: 'src/raft/leader.ts',
+        find: `if (isMajority && this.#knowsCommitIndex) return`,
+        replace: `if (isMajority) return`,
+      },
+    ],
+    caughtBy: simulation(3, 20, ['transfer', 'crash', 'slow-disk']),
+  },
+  {
+    name: 'replica-read-takes-any-reply',
+    mistake: 'A follower takes a late or duplicate reply for the reply to its current request',
+    edits: [
+      {
+        file: 'src/raft/reads.ts',
+        find: `if (context !== this.#requested?.context) return`,
+        replace: `if (context < 0 || this.#requested === undefined) return`,
+      },
+    ],
+    caughtBy: simulation(3, 20, ['duplication', 'reordering', 'delay']),
+  },
+  {
+    name: 'forwarded-commit-beyond-match',
+    mistake:
+      'A follower adopts the commit index in a response beyond the entries known to match the leader’s',
+    edits: [
+      {
+        file: 'src/raft/node.ts',
+        find: `this.#role.learnCommit(input.index)`,
+        replace: `this.#state.commit(Math.min(input.index, this.#state.log.lastIndex))`,
+      },
+    ],
+    caughtBy: tests('raft/learned-commit'),
+  },
+  {
+    name: 'forwarded-commit-of-another-term',
+    mistake: 'A follower adopts the commit index in a response from the leader of another term',
+    edits: [
+      {
+        file: 'src/raft/node.ts',
+        find: `this.#role instanceof Follower && input.term === this.#state.currentTerm`,
+        replace: `this.#role instanceof Follower`,
+      },
+    ],
+    caughtBy: tests('raft/learned-commit'),
+  },
+  {
+    name: 'forwarded-write-retried-blindly',
+    mistake: 'The router retries a write without a session whose outcome is unknown',
+    edits: [
+      {
+        file: 'src/services/router.ts',
+        find: `!isForLackOfLeader(error, method.kind === 'read')`,
+        replace: `!isForLackOfLeader(error, method.kind !== 'other')`,
+      },
+    ],
+    caughtBy: simulation(3, 20, ['reset', 'crash', 'isolated-leader']),
+  },
+  {
+    name: 'forwarded-write-reported-unsent',
+    mistake: 'When the stream to the leader breaks, writes that were sent are reported as not executed',
+    edits: [
+      {
+        file: 'src/services/forwarder.ts',
+        find: `request.fail(i < sent ? error : { ...error, notExecuted: true })`,
+        replace: `request.fail(i > sent ? error : { ...error, notExecuted: true })`,
+      },
+    ],
+    caughtBy: simulation(3, 20, ['reset', 'crash', 'isolated-leader']),
+  },
+]
