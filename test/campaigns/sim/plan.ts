@@ -115,7 +115,7 @@ const WORKERS_AT_A_RATE = 4
 const CLOCK_DRIFT = 0.05
 
 /** The part of a fixed rate that comes from unary clients. */
-const UNARY_SHARE = 0.4
+const UNARY_SHARE = 0.3
 
 /** What the seed stands for. */
 export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan {

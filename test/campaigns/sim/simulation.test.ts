@@ -8,6 +8,9 @@ import { Totals } from './totals.ts'
 /** `npm run sim` has more of them, and `.ci/run` runs 460. */
 const SEEDS = 32
 
+/** From here on, that many seeds include every kind of fault. */
+const FIRST_SEED = 101
+
 /** Client operations a simulated second: enough for what is asserted here, and a run takes half the time. */
 const RATE = 8
 
@@ -27,8 +30,9 @@ describe(`${SEEDS} seeds with everything going wrong`, () => {
   const totals = new Totals()
 
   before(async () => {
-    let seed = 0
-    const next = () => (seed < SEEDS ? { ...DEFAULT_PLAN, rate: RATE, seed: ++seed } : undefined)
+    let count = 0
+    const next = () =>
+      count < SEEDS ? { ...DEFAULT_PLAN, rate: RATE, seed: FIRST_SEED + count++ } : undefined
     await runAll(defaultJobs(), next, (result) => {
       results.push(result)
       totals.add(result)

@@ -51,6 +51,8 @@ export class World extends Stage implements FaultTarget, NodeHost {
   readonly turns = new Map<string, number>()
   /** The ways that successful requests took, and how often. */
   readonly requests = new Map<string, number>()
+  /** The nodes that a fault keeps as learners for now. */
+  readonly readReplicas = new Set<NodeId>()
   readonly #awaitingWrite: ((key: string) => void)[] = []
 
   constructor(plan: Plan, write?: (line: TraceLine) => void) {

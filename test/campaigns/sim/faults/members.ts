@@ -48,6 +48,7 @@ const learners: Fault<World> = {
   leastNodes: 3,
   lastsMs: 8000,
   apply(world, dice) {
+    if (world.readReplicas.size > 0) return undefined
     const followers = dice.shuffled(world.ids.filter((id) => id !== world.leader))
     const demoted = followers.slice(0, 1 + dice.below(followers.length / 2))
     ask(
@@ -55,15 +56,21 @@ const learners: Fault<World> = {
       demoted.map((id) => change('learner', id)),
       true,
     )
-    return () => repair(world)
+    for (const id of demoted) world.readReplicas.add(id)
+    return () => {
+      world.readReplicas.clear()
+      repair(world)
+    }
   },
 }
 
-/** Makes all nodes voters again, step by step. @param wholeSince since when nobody has been missing */
+/** Makes all nodes voters again, except read replicas, step by step. @param wholeSince since when nobody has been missing */
 function repair(world: World, wholeSince?: number): void {
   const { leader } = world
   const listed = leader === undefined ? undefined : world.node(leader).replica?.memberChanges.list()
-  const missing = world.ids.filter((id) => !listed?.some((member) => member.id === id && member.voter))
+  const isInPlace = (id: NodeId): boolean =>
+    listed?.some((member) => member.id === id && (member.voter || world.readReplicas.has(id))) === true
+  const missing = world.ids.filter((id) => !isInPlace(id))
   const { now } = world.events
   const since = missing.length > 0 ? undefined : (wholeSince ?? now)
   if (since !== undefined && now - since >= STALE_MS) return

@@ -143,7 +143,7 @@ export class SimulatedClient {
   #chooseAny(dice: Dice, value: string): Asked {
     const key = this.#key(dice)
     const roll = dice.below(100)
-    if (roll < 20) return this.#pass(dice, value)
+    if (roll < 20) return pass(this.#passing, dice, value)
     if (roll < 34) return { type: 'put', key, value }
     if (roll < 39) {
       const other = this.#key(dice)
@@ -178,18 +178,6 @@ export class SimulatedClient {
     if (roll >= 84 && roll < 92 && revision > 0)
       return { type: 'get', keys, stale: roll >= 90, revision: earlier(dice, revision, 60) }
     return { type: 'get', keys, stale: roll >= 92, underLease }
-  }
-
-  /** Puts a key that nobody has used before, or deletes one of those for good. So there is always something to forget. */
-  #pass(dice: Dice, value: string): Asked {
-    const oldest = this.#passing[0]
-    if (oldest !== undefined && dice.chance(0.5)) {
-      this.#passing.shift()
-      return { type: 'delete', key: oldest }
-    }
-    const key = `passing ${value}`
-    this.#passing.push(key)
-    return { type: 'put', key, value }
   }
 
   #key(dice: Dice): string {
@@ -232,6 +220,18 @@ export class SimulatedClient {
         )
     }
   }
+}
+
+/**
+ * Puts a key that nobody has used before, or deletes one of those for good. So there is always something to forget.
+ *
+ * @param passing those of this client's keys that it has not deleted yet, oldest first
+ */
+export function pass(passing: string[], dice: Dice, value: string): Asked {
+  if (passing.length > 0 && dice.chance(0.5)) return { type: 'delete', key: passing.shift()! }
+  const key = `passing ${value}`
+  passing.push(key)
+  return { type: 'put', key, value }
 }
 
 /** One of the last `count` revisions. */

@@ -8,6 +8,7 @@ import { Process } from '../engine/process.ts'
 import { callOver } from '../engine/unary.ts'
 import type { SimulatedNode } from '../node.ts'
 import type { World } from '../world.ts'
+import { pass } from './client.ts'
 import { type Asked, type Condition, isWrite, type Outcome } from './operation.ts'
 import { forBalsa, forEtcd, type Translation } from './unary-apis.ts'
 
@@ -29,6 +30,8 @@ export class UnaryClient {
   readonly #world: World
   readonly #process: Process
   readonly #dial: Dial
+  /** Keys that are put once and deleted once, oldest first. */
+  readonly #passing: string[] = []
   #working = 0
   #isOver = false
 
@@ -117,6 +120,7 @@ export class UnaryClient {
 
   #choose(dice: Dice, isEtcd: boolean, value: string): Asked {
     const { plan } = this.#world
+    if (dice.chance(0.25)) return pass(this.#passing, dice, value)
     const key = `k${dice.below(plan.keys)}`
     const other = `k${plan.keys - 1}`
     const keys = isEtcd || key === other ? [key] : [key, other]
