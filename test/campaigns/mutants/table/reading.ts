@@ -12,7 +12,7 @@ export const READING: readonly Mutant[] = [
         replace: `this.#indexed[0]!.index <= this.#state.lastApplied + 1`,
       },
     ],
-    caughtBy: simulation(3, 10),
+    caughtBy: simulation(3, 50),
   },
   {
     name: 'replica-read-misses-fast-write',
@@ -24,7 +24,7 @@ export const READING: readonly Mutant[] = [
         replace: `Math.min(leaderCommit, options.heldWrites?.newestPromised() || Infinity)`,
       },
     ],
-    caughtBy: simulation(3, 20),
+    caughtBy: simulation(3, 50),
   },
   {
     name: 'replica-read-shares-earlier-index',
@@ -36,7 +36,7 @@ export const READING: readonly Mutant[] = [
         replace: `this.#indexed.push({ index, ids: [...this.#requested.ids, ...this.#waiting.splice(0)], since: this.#ticks })`,
       },
     ],
-    caughtBy: simulation(3, 20),
+    caughtBy: simulation(3, 50),
   },
   {
     name: 'replica-read-without-majority',
@@ -48,7 +48,7 @@ export const READING: readonly Mutant[] = [
         replace: `(voter === id || voter === from ? 1 : 0)) >= 0`,
       },
     ],
-    caughtBy: simulation(5, 20, ['stranded-reader']),
+    caughtBy: simulation(5, 50, ['stranded-reader']),
   },
   {
     name: 'replica-read-before-term-commits',
@@ -60,7 +60,7 @@ export const READING: readonly Mutant[] = [
         replace: `if (isMajority) return`,
       },
     ],
-    caughtBy: simulation(3, 20, ['transfer', 'crash', 'slow-disk']),
+    caughtBy: simulation(3, 50, ['transfer', 'crash', 'slow-disk']),
   },
   {
     name: 'replica-read-takes-any-reply',
@@ -72,7 +72,7 @@ export const READING: readonly Mutant[] = [
         replace: `if (context < 0 || this.#requested === undefined) return`,
       },
     ],
-    caughtBy: simulation(3, 20, ['duplication', 'reordering', 'delay']),
+    caughtBy: simulation(3, 50, ['duplication', 'reordering', 'delay']),
   },
   {
     name: 'forwarded-commit-beyond-match',
@@ -109,7 +109,7 @@ export const READING: readonly Mutant[] = [
         replace: `!isForLackOfLeader(error, method.kind !== 'other')`,
       },
     ],
-    caughtBy: simulation(3, 20, ['reset', 'crash', 'isolated-leader']),
+    caughtBy: simulation(3, 50, ['reset', 'crash', 'isolated-leader']),
   },
   {
     name: 'forwarded-write-reported-unsent',
@@ -121,6 +121,6 @@ export const READING: readonly Mutant[] = [
         replace: `request.fail(i > sent ? error : { ...error, notExecuted: true })`,
       },
     ],
-    caughtBy: simulation(3, 20, ['reset', 'crash', 'isolated-leader']),
+    caughtBy: simulation(3, 50, ['reset', 'crash', 'isolated-leader']),
   },
 ]
