@@ -212,7 +212,10 @@ export const SETTINGS = Object.freeze({
     24 * 3_600_000,
     'Interval for comparing state hashes with other nodes.',
   ),
-  warmUp: onOff(true, 'Warm up the JIT compiler before serving, so that the first calls are faster.'),
+  warmUp: onOff(
+    true,
+    'Warm up the JIT compiler if the node is quiet after its start, so that occasional calls are faster.',
+  ),
   audit: onOff(false, 'Log who changed what, regardless of the log level.'),
   slowMs: milliseconds(100, 3_600_000, 'Threshold for logging slow operations. 0 disables it.', 0),
   logLevel: {

@@ -5,7 +5,7 @@ import { createServer, type AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type Logger, pino } from 'pino'
-import { atMost, systemClock } from '../clock.ts'
+import { type Clock, systemClock } from '../clock.ts'
 import { type NodeConfig, resolveConfig } from '../config/config.ts'
 import { loadEtcdProtos, type Method, methodsOf } from '../etcd/messages.ts'
 import { Channel } from '../rpc/channel.ts'
@@ -13,17 +13,36 @@ import type { DialOptions } from '../rpc/dialed-connection.ts'
 import { Hosts } from '../rpc/hosts.ts'
 import { MAX_MESSAGE_BYTES } from '../wire/message-size.ts'
 
-/** Calls of each kind. V8 has compiled most of what they use after a hundred. */
-const ROUNDS = 150
+/**
+ * The interval at which a node checks whether it is quiet, in milliseconds. The warm-up begins after the first quiet one: by then
+ * V8 has returned the memory of the start, which it does after eight seconds.
+ */
+export const CHECK_MS = 12_000
 
-/** Rounds at the same time. */
-const AT_ONCE = 8
+/** A node that gets more requests and entries per second than this warms itself up. */
+const BUSY_PER_SECOND = 500
 
-/** The start of the node waits no longer, in milliseconds. The rest goes on beside its first election and calls. */
-const WAIT_MS = 500
+/** Each round has a put and a get, at the leader and the follower in turn. */
+const ROUNDS = 300
 
-/** No round begins after this time, and a single call may take as long, in milliseconds. */
-const ENOUGH_MS = 1000
+/** One round in this many also has the other frequent calls. Odd, so that both nodes get them. */
+const OTHER_CALLS_EVERY = 7
+
+const CALL_TIMEOUT_MS = 5000
+
+/**
+ * V8's flags while a node is quiet, each with its default. V8 optimizes a function only after 400 calls. And it discards most
+ * optimized code in the collection that shrinks an idle heap, because no request is alive then to keep its hidden classes.
+ */
+const QUIET_FLAGS: Flags = [
+  ['--invocation-count-for-maglev=30', '--invocation-count-for-maglev=400'],
+  ['--no-memory-reducer-favors-memory', '--memory-reducer-favors-memory'],
+]
+
+/** Otherwise the young generation would grow during the warm-up, and keep its pages. */
+const WARM_UP_FLAGS: Flags = [['--semi-space-growth-factor=1', '--semi-space-growth-factor=2']]
+
+type Flags = readonly (readonly [flag: string, usual: string])[]
 
 const FOLDER_PREFIX = 'balsa-warm-up-'
 
@@ -36,24 +55,63 @@ interface Warmed {
   stop(): Promise<void>
 }
 
+type IsOver = (round: number) => boolean
+
 /** Starts a node in this process. */
 type Start = (config: NodeConfig, options: { logger: Logger; version: string }) => Promise<Warmed>
 
-/** The code of this process is compiled, or about to be. */
-let warmth: Promise<void> | undefined
-
-/**
- * Runs a node's own code on a small cluster that is thrown away, once in a process. V8 compiles code only when it has run often, and a
- * quiet node would answer slowly for hours until then. A warm-up that fails does no harm, so it only says why.
- */
-export async function warmUp(start: Start, logger: Logger): Promise<void> {
-  warmth ??= run(start, logger).then((isDone) => {
-    if (!isDone) warmth = undefined
-  })
-  await atMost(systemClock({ keepAlive: true }), WAIT_MS, warmth)
+export interface WarmUpParts {
+  readonly start: Start
+  readonly logger: Logger
+  readonly clock: Clock
+  /** A number that grows with each request that the node serves, and with each entry that it applies. */
+  readonly work: () => number
+  /** Given if the node has its process to itself. */
+  readonly setV8Flag?: ((flag: string) => void) | undefined
+  /** Default: the system's directory for temporary files. */
+  readonly temporary?: string
+  readonly rounds?: number
 }
 
-async function run(start: Start, logger: Logger): Promise<boolean> {
+/**
+ * Runs a quiet node's own code on a small cluster that is thrown away, once. V8 compiles code only when it has run
+ * often, and a quiet node would respond slowly for hours until then. A warm-up that fails does no harm, so it only says why.
+ *
+ * @returns the function that stops it
+ */
+export function warmUpWhenQuiet(parts: WarmUpParts): () => Promise<void> {
+  const { clock, work, setV8Flag } = parts
+  // Only the V8 of Node 24 has them all, and an unknown flag would print an error.
+  const canSet = setV8Flag !== undefined && process.versions.v8.startsWith('13.')
+  const use = (flags: Flags, isOn: boolean): void => {
+    if (canSet) for (const [flag, usual] of flags) setV8Flag(isOn ? flag : usual)
+  }
+  let last = { at: clock.now(), work: work() }
+  let isStopped = false
+  let running: Promise<void> | undefined
+  // Over a second at least, so that a few calls in a row do not count as load.
+  const isBusy = (): boolean =>
+    work() - last.work > (BUSY_PER_SECOND * Math.max(1000, clock.now() - last.at)) / 1000
+  const check = (): void => {
+    const isQuiet = !isBusy()
+    // After load, there is memory worth returning.
+    if (!isQuiet && running !== undefined) return use(QUIET_FLAGS, false)
+    last = { at: clock.now(), work: work() }
+    timer = clock.after(CHECK_MS, check)
+    if (!isQuiet || running !== undefined) return
+    use([...QUIET_FLAGS, ...WARM_UP_FLAGS], true)
+    running = run(parts, () => isStopped || isBusy()).then(() => use(WARM_UP_FLAGS, false))
+  }
+  let timer = clock.after(CHECK_MS, check)
+  return async () => {
+    isStopped = true
+    timer.cancel()
+    await running
+  }
+}
+
+async function run(parts: WarmUpParts, isOver: () => boolean): Promise<void> {
+  const { start, logger, temporary = tmpdir(), rounds = ROUNDS } = parts
   const began = performance.now()
   let directory: string | undefined
   // Also if a signal ends the process before it is done.
@@ -62,26 +120,24 @@ async function run(start: Start, logger: Logger): Promise<boolean> {
   }
   process.once('exit', remove)
   try {
-    directory = mkdtempSync(join(tmpdir(), FOLDER_PREFIX))
-    await callLeaderAndFollower(start, directory, began + ENOUGH_MS)
+    directory = mkdtempSync(join(temporary, FOLDER_PREFIX))
+    await callLeaderAndFollower(start, directory, (round) => round >= rounds || isOver())
     remove()
-    await removeAbandoned()
+    await removeAbandoned(temporary)
     logger.debug({ milliseconds: Math.round(performance.now() - began) }, 'warmed up')
-    return true
   } catch (error) {
     remove()
-    logger.info({ err: error }, 'the warm-up failed: the first calls may be a little slower')
-    return false
+    logger.info({ err: error }, 'the warm-up failed: occasional calls may be a little slower')
   } finally {
     process.off('exit', remove)
   }
 }
 
 /** Removes the folders of processes that were killed during their warm-up. */
-async function removeAbandoned(): Promise<void> {
-  const names = await readdir(tmpdir()).catch(() => [])
+async function removeAbandoned(temporary: string): Promise<void> {
+  const names = await readdir(temporary).catch(() => [])
   for (const name of names.filter((each) => each.startsWith(FOLDER_PREFIX))) {
-    const folder = join(tmpdir(), name)
+    const folder = join(temporary, name)
     try {
       if ((await lstat(folder)).mtimeMs < Date.now() - ABANDONED_MS) await rm(folder, { recursive: true })
     } catch {
@@ -90,15 +146,15 @@ async function removeAbandoned(): Promise<void> {
   }
 }
 
-async function callLeaderAndFollower(start: Start, directory: string, until: number): Promise<void> {
+async function callLeaderAndFollower(start: Start, directory: string, isOver: IsOver): Promise<void> {
   const ports = await freePorts(2)
   const peers = ports.map((port, i) => `n${i + 1}=127.0.0.1:${port}`).join(',')
   // The folder's name is its own: other nodes on this machine may be warming up at the same time.
   const common = {
     clusterName: directory,
     peers,
-    heartbeatMs: 5,
-    electionMs: 25,
+    heartbeatMs: 20,
+    electionMs: CALL_TIMEOUT_MS,
     minFreeBytes: 0,
     warmUp: 'off',
   }
@@ -115,7 +171,7 @@ async function callLeaderAndFollower(start: Start, directory: string, until: num
   try {
     const failed = starts.find((each) => each.status === 'rejected')
     if (failed !== undefined) throw failed.reason
-    await callAll(channels, until)
+    await callAll(channels, isOver)
   } finally {
     for (const channel of channels) channel.close()
     await Promise.all(nodes.map((node) => node.stop()))
@@ -123,40 +179,37 @@ async function callLeaderAndFollower(start: Start, directory: string, until: num
 }
 
 /** Calls the leader and the follower by turns, with what etcd's clients ask most. */
-async function callAll(channels: readonly Channel[], until: number): Promise<void> {
+async function callAll(channels: readonly Channel[], isOver: IsOver): Promise<void> {
   const { Put, Range, Txn } = methodsOf(loadEtcdProtos(), 'etcdserverpb.KV')
   const { Watch } = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch')
   const { Lock, Unlock } = methodsOf(loadEtcdProtos(), 'v3lockpb.Lock')
   const all = { key: Buffer.from('k'), range_end: Buffer.from('l'), limit: 50 }
   const call = (channel: Channel, { path, requestSerialize }: Method, request: object): Promise<Uint8Array> =>
     new Promise((resolve, reject) => {
-      channel.call(path, requestSerialize(request), ENOUGH_MS, {
+      channel.call(path, requestSerialize(request), CALL_TIMEOUT_MS, {
         answered: resolve,
         failed: ({ details }) => reject(new Error(details)),
       })
     })
   const watchAll = Watch!.requestSerialize({ create_request: all })
   for (const channel of channels) channel.stream(Watch!.path, { message() {}, closed() {} }).send(watchAll)
-  let round = 0
-  const caller = async (): Promise<void> => {
-    while (round < ROUNDS && performance.now() < until) {
-      const channel = channels[round % channels.length]!
-      const key = Buffer.from(`k${round++}`)
-      const create = { request_put: { key, value: key } }
-      const missing = { key, target: 'CREATE', create_revision: 0 }
-      await call(channel, Txn!, { compare: [missing], success: [create] })
-      await call(channel, Put!, { key, value: key })
-      await call(channel, Range!, { key })
-      await call(channel, Range!, all)
-      const lock = await call(channel, Lock!, { name: key })
-      await call(channel, Unlock!, Lock!.responseDeserialize(lock as Buffer) as object)
-    }
+  for (let round = 0; !isOver(round); round++) {
+    const channel = channels[round % channels.length]!
+    // Some keys are new, and some are replaced.
+    const key = Buffer.from(`k${round % 101}`)
+    await call(channel, Put!, { key, value: key })
+    await call(channel, Range!, { key })
+    if (round % OTHER_CALLS_EVERY !== 0) continue
+    const missing = { key, target: 'CREATE', create_revision: 0 }
+    await call(channel, Txn!, { compare: [missing], failure: [{ request_put: { key, value: key } }] })
+    await call(channel, Range!, all)
+    const lock = await call(channel, Lock!, { name: key })
+    await call(channel, Unlock!, Lock!.responseDeserialize(lock as Buffer) as object)
   }
-  await Promise.all(Array.from({ length: AT_ONCE }, caller))
 }
 
 function dialOptions(): DialOptions {
-  const keepalive = { everyMs: ENOUGH_MS, timeoutMs: ENOUGH_MS, clock: systemClock() }
+  const keepalive = { everyMs: CALL_TIMEOUT_MS, timeoutMs: CALL_TIMEOUT_MS, clock: systemClock() }
   return { maxMessageBytes: MAX_MESSAGE_BYTES, keepalive, hosts: new Hosts() }
 }
 

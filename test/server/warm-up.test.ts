@@ -1,59 +1,82 @@
 import assert from 'node:assert/strict'
-import { mkdir, readdir, utimes, writeFile } from 'node:fs/promises'
+import { mkdir, readdir, utimes } from 'node:fs/promises'
 import { join } from 'node:path'
-import { Writable } from 'node:stream'
 import { describe, it } from 'node:test'
 import { pino } from 'pino'
-import { BalsaClient } from '../../src/client/client.ts'
-import { resolveConfig } from '../../src/config/config.ts'
 import { startNode } from '../../src/server/node.ts'
+import { CHECK_MS, type WarmUpParts, warmUpWhenQuiet } from '../../src/server/warm-up.ts'
+import { ManualClock } from '../support/manual-clock.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { until } from '../support/until.ts'
 
-/** Starts a node that warms up with this folder for temporary files, and writes to it. Resolves to a function that returns its log. */
-async function startWarm(t: { after: (run: () => void) => void }, temporary: string): Promise<() => string> {
-  const { TMPDIR } = process.env
-  t.after(() => {
-    if (TMPDIR === undefined) delete process.env.TMPDIR
-    else process.env.TMPDIR = TMPDIR
-  })
-  process.env.TMPDIR = temporary
-  let log = ''
-  const lines = new Writable({
-    write(line, _, done) {
-      log += String(line)
-      done()
-    },
-  })
-  const flags = { data: join(temporaryFolder(), 'data'), listen: '127.0.0.1:0', peerListen: '127.0.0.1:0' }
-  const { config } = resolveConfig({ flags: { ...flags, warmUp: 'on' } })
-  const node = await startNode(config, { logger: pino({ level: 'debug' }, lines), version: '' })
-  const client = new BalsaClient({ endpoints: [node.clientAddress] })
-  try {
-    assert.equal(await client.get('k0'), undefined, 'its own store has nothing of it')
-  } finally {
-    await client.close()
-    await node.stop()
+/** A node of its own process, as far as the warm-up sees it. */
+class Host implements WarmUpParts {
+  readonly clock = new ManualClock()
+  readonly messages: string[] = []
+  readonly logger = pino(
+    { level: 'debug' },
+    { write: (line) => void this.messages.push((JSON.parse(line) as { msg: string }).msg) },
+  )
+  readonly flags: string[] = []
+  readonly temporary = temporaryFolder()
+  starts = 0
+  requests = 0
+  readonly work = (): number => this.requests
+  readonly setV8Flag = (flag: string): void => void this.flags.push(flag)
+  start: WarmUpParts['start'] = (config, options) => {
+    this.starts++
+    return startNode(config, options)
   }
-  return () => log
 }
 
-describe('the warm-up', () => {
-  it('does not prevent the start where it fails', async (t) => {
-    const file = join(temporaryFolder(), 'file')
-    await writeFile(file, '')
-    const log = await startWarm(t, file)
-    assert.match(log(), /the warm-up failed/)
-  })
+const hasFlags = process.versions.v8.startsWith('13.')
 
-  it('leaves nothing behind, also of killed processes, and is done once in a process', async (t) => {
-    const temporary = temporaryFolder()
+describe('the warm-up', () => {
+  it('waits for a quiet interval, runs once, and leaves nothing behind, also of killed processes', async () => {
+    const host = new Host()
+    const { temporary } = host
     for (const name of ['balsa-warm-up-killed', 'balsa-warm-up-running', 'other'])
       await mkdir(join(temporary, name, 'n1'), { recursive: true })
     for (const name of ['balsa-warm-up-killed', 'other']) await utimes(join(temporary, name), 0, 0)
-    const log = await startWarm(t, temporary)
-    await until('it to be done', () => /"milliseconds":\d+,"msg":"warmed up"/.test(log()))
+    const stop = warmUpWhenQuiet({ ...host, rounds: 8 })
+    host.requests += 100_000
+    await host.clock.advance(CHECK_MS)
+    assert.deepEqual([host.starts, host.flags], [0, []])
+    await host.clock.advance(CHECK_MS)
+    await until('it to end', () => host.messages.length > 0)
+    await host.clock.advance(CHECK_MS)
+    assert.deepEqual([host.messages, host.starts], [['warmed up'], 2])
     assert.deepEqual((await readdir(temporary)).sort(), ['balsa-warm-up-running', 'other'])
-    assert.doesNotMatch((await startWarm(t, temporary))(), /warm/)
+
+    assert.equal(host.flags.includes('--no-memory-reducer-favors-memory'), hasFlags)
+    assert.equal(host.flags.includes('--memory-reducer-favors-memory'), false)
+    host.requests += 100_000
+    await host.clock.advance(CHECK_MS)
+    assert.equal(host.flags.includes('--memory-reducer-favors-memory'), hasFlags, 'load ends the quiet flags')
+    await stop()
+  })
+
+  for (const reason of ['gets busy', 'stops'] as const) {
+    it(`ends early if the node ${reason}`, async () => {
+      const host = new Host()
+      const stop = warmUpWhenQuiet({ ...host, rounds: Infinity })
+      await host.clock.advance(CHECK_MS)
+      await until('it to begin', () => host.starts > 0)
+      if (reason === 'gets busy') {
+        host.requests += 100_000
+        await until('it to end', () => host.messages.length > 0)
+      }
+      await stop()
+      assert.deepEqual(await readdir(host.temporary), [])
+    })
+  }
+
+  it('only says why if it fails', async () => {
+    const host = new Host()
+    host.start = () => Promise.reject(new Error('no space'))
+    const stop = warmUpWhenQuiet(host)
+    await host.clock.advance(CHECK_MS)
+    await stop()
+    assert.match(host.messages.join(), /the warm-up failed/)
   })
 })
