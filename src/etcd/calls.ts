@@ -69,6 +69,7 @@ export function responsesHandler<Request>(
     let goOn = (): void => {}
     let gone = (): void => {}
     const caller: Caller = {
+      connection: stream.connection,
       peerName: stream.peerName,
       authorization: stream.authorization,
       whenCancelled: (run) => void (gone = run),

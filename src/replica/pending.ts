@@ -12,6 +12,8 @@ import type { ReadAnswer, ReadRequest } from '../wire/reads.ts'
 export interface Pending<Result> {
   /** Undefined if the request names no user, or if there are none. */
   readonly user?: string | undefined
+  /** The connection that it came on. The replica shares its time and its queues between them. */
+  readonly connection?: number | string | undefined
   /** True if a read should be refused: the client is gone, or has left too many bytes unread. */
   readonly congested?: boolean
   /** True if another node waits for this write's commit, and learns of it only from Raft's messages. */

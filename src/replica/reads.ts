@@ -1,14 +1,16 @@
 import { ChurnMap } from '../churn-map.ts'
 import type { Clock } from '../clock.ts'
+import { FairQueue } from '../fair-queue.ts'
 import { needsOfRead } from '../kv/rights.ts'
 import { invalid, type ErrorDetail } from '../wire/error-detail.ts'
 import type { LogIndex } from '../raft/types.ts'
 import { answerTooLarge, AnswerSize, type ReadRequest } from '../wire/reads.ts'
 import type { PendingRead } from './pending.ts'
 import type { LeaseKeeper } from './lease-keeper.ts'
+import { LongReads } from './long-reads.ts'
 import { stateReplaced, tooBusy } from './refusals.ts'
 import type { StateInForce } from './state/state-in-force.ts'
-import type { KeyEntry, PastRead, RangeRead, StateMachine } from '../kv/types.ts'
+import type { KeyEntry, StateMachine } from '../kv/types.ts'
 import { copyRefusal } from '../kv/standby.ts'
 
 const NO_REST = Object.freeze({ more: false, count: 0 })
@@ -37,8 +39,8 @@ export interface ReadParts {
  *
  * A linearizable read waits for a round to begin, and then for the core to confirm that this node's state is current
  * (§6.4). All reads that come in one turn of the event loop share a round. Reads for which the leader's lease is enough form
- * rounds of their own, which the core confirms at once while the lease holds. Confirmed reads are served in order, over
- * several turns if that takes long. Once confirmed, a read may be served from any later state, even if this node no
+ * rounds of their own, which the core confirms at once while the lease holds. Confirmed reads are served in order. If that
+ * takes more than a turn, the connections share the later turns by cost. Once confirmed, a read may be served from any later state, even if this node no
  * longer leads.
  */
 export class WaitingReads {
@@ -52,9 +54,9 @@ export class WaitingReads {
   /** Confirmed reads of keys with fast writes that are done, but not applied. */
   #delayed: { readonly request: PendingRead; readonly upTo: LogIndex }[] = []
   #lastId = 0
-  /** The confirmed reads. Those from `#head` on are still to be served. */
+  /** The confirmed reads that are next, and those that did not fit into the turn in which they were confirmed. */
   #ready: PendingRead[] = []
-  #head = 0
+  readonly #backlog = new FairQueue<PendingRead>()
   #serving = false
   /** The time spent on reads since other work last had a turn, in milliseconds. */
   #servedMs = 0
@@ -76,7 +78,15 @@ export class WaitingReads {
 
   /** The number of reads that only wait to be served. */
   get ready(): number {
-    return this.#ready.length - this.#head
+    return this.#ready.length + this.#backlog.size
+  }
+
+  /** True if a read may exceed the limit of waiting reads a little, because it is not of a client that has caused that. */
+  isModest({ body, connection }: PendingRead): boolean {
+    return (
+      body.leases?.renew === true ||
+      (connection !== undefined && this.#backlog.size > 0 && !this.#backlog.has(connection))
+    )
   }
 
   /** Takes a read that has to be confirmed. */
@@ -181,10 +191,7 @@ export class WaitingReads {
 
   /** Removes and returns the confirmed reads that are not served yet. */
   #takeReady(): PendingRead[] {
-    const requests = this.#ready.slice(this.#head)
-    this.#ready = []
-    this.#head = 0
-    return requests
+    return [...this.#backlog.clear(), ...this.#ready.splice(0)]
   }
 
   /**
@@ -193,22 +200,39 @@ export class WaitingReads {
    */
   #serve(): void {
     const { clock, state } = this.#parts
-    if (this.#serving || this.#servedMs >= TURN_MS || state.machine.isBusy) return
-    const began = clock.now() - this.#servedMs
+    if (this.#serving || state.machine.isBusy) return
+    const [ready, backlog] = [this.#ready, this.#backlog]
+    const wasOver = this.#servedMs >= TURN_MS
+    let last = clock.now()
     let request: PendingRead | undefined
+    let next = 0
     this.#serving = true
     try {
-      while (this.ready > 0 && this.#servedMs < TURN_MS) {
-        request = this.#ready[this.#head++]!
+      for (;;) {
+        const hasTime = this.#servedMs < TURN_MS
+        request = ready[next]
+        if (request !== undefined) {
+          next++
+          // A renewal never waits, because its lease might end meanwhile.
+          if (!(hasTime && backlog.size === 0) && request.body.leases?.renew !== true) {
+            backlog.push(request.connection, request)
+            continue
+          }
+        } else if (hasTime && backlog.size > 0) request = backlog.shift()!
+        else break
+        const isQueued = request !== ready[next - 1]
         this.#answer(request)
-        this.#servedMs = clock.now() - began
+        const now = clock.now()
+        if (isQueued) backlog.charge(now - last)
+        this.#servedMs += now - last
+        last = now
       }
-      this.#ready = this.#takeReady()
-      if (this.#servedMs >= TURN_MS) clock.soon(this.#nextTurn)
+      ready.length = 0
+      if (!wasOver && this.#servedMs >= TURN_MS) clock.soon(this.#nextTurn)
     } catch (error) {
       const refusal = this.#parts.unreadable()
-      request!.fail(refusal)
-      for (const unserved of this.#takeReady()) unserved.fail(refusal)
+      ready.splice(0, next)
+      for (const unserved of [request!, ...this.#takeReady()]) unserved.fail(refusal)
       throw error
     } finally {
       this.#serving = false
@@ -244,120 +268,10 @@ export class WaitingReads {
     this.#servedMs = 0
     try {
       this.#serve()
+      if (this.#servedMs < TURN_MS && this.#backlog.size === 0) this.#backlog.clear()
     } catch (error) {
       this.#parts.failed(error)
     }
-  }
-}
-
-/** A read searches this many bytes of history before the next read has its turn. */
-const PIECE_BYTES = 256 * 1024
-/** The number of such pieces in one turn of the event loop. */
-const PIECES = 4
-
-/** A read of a range begins with this many bytes. That is enough for most ranges. */
-const FIRST_BYTES = 64 * 1024
-
-/** The most reads that may wait. */
-const MAX_WAITING = 1000
-
-/** The number of reads that take turns. The others wait, because each one in progress holds up to 4 MiB of its answer. */
-const AT_A_TIME = 16
-
-interface Waiting {
-  readonly read: PastRead | RangeRead
-  readonly request: PendingRead
-}
-
-export interface LongReadParts {
-  readonly state: StateInForce
-  /** A client reads page by page at this revision. */
-  scanned(revision: number): void
-  /** History cannot be read. Then the node must stop. */
-  failed(error: unknown): void
-}
-
-/**
- * The reads of older revisions and of ranges that have begun. Such a read may take long. So these reads take turns, piece
- * by piece, and hold up other work for about a millisecond at most. A revision never changes, so a read that was confirmed once
- * needs no second confirmation.
- */
-export class LongReads {
-  readonly #clock: Clock
-  readonly #parts: LongReadParts
-  #waiting: Waiting[] = []
-  #scheduled = false
-  #stopped: ErrorDetail | undefined
-
-  constructor(clock: Clock, parts: LongReadParts) {
-    this.#clock = clock
-    this.#parts = parts
-  }
-
-  /** Serves the read, at once if that is cheap. Passes on errors of the state; then the read was not answered. */
-  begin(read: PastRead | RangeRead, request: PendingRead): void {
-    const waiting = { read, request }
-    if (this.#stopped !== undefined) request.fail(this.#stopped)
-    else if (this.#answer(waiting, read.advance(request.body.range === undefined ? 0 : FIRST_BYTES))) return
-    else if (this.#waiting.length >= MAX_WAITING) request.fail(tooBusy())
-    else {
-      this.#waiting.push(waiting)
-      this.#schedule()
-    }
-  }
-
-  /** An entry was applied. The reads go on, if they had to wait for that. */
-  resume(): void {
-    this.#schedule()
-  }
-
-  /** Refuses all waiting reads, and all later ones. */
-  stop(refusal: ErrorDetail): void {
-    this.#stopped ??= refusal
-    const waiting = this.#waiting
-    this.#waiting = []
-    for (const each of waiting) each.request.fail(this.#stopped)
-  }
-
-  /** Refuses all waiting reads, because the state that they were reading was replaced. */
-  interrupt(refusal: ErrorDetail): void {
-    for (const each of this.#waiting.splice(0)) each.request.fail(refusal)
-  }
-
-  #schedule(): void {
-    if (this.#scheduled || this.#waiting.length === 0) return
-    this.#scheduled = true
-    this.#clock.soon(this.#turn)
-  }
-
-  readonly #turn = (): void => {
-    this.#scheduled = false
-    if (this.#parts.state.machine.isBusy) return
-    for (let piece = 0; piece < PIECES && this.#waiting.length > 0; piece++) {
-      const next = this.#waiting[0]!
-      try {
-        const found = next.read.advance(PIECE_BYTES)
-        this.#waiting.shift()
-        if (!this.#answer(next, found)) this.#waiting.splice(AT_A_TIME - 1, 0, next)
-      } catch (error) {
-        // The other reads are answered when the node stops.
-        this.#parts.failed(error)
-        return
-      }
-    }
-    this.#schedule()
-  }
-
-  /** Answers the request if the read has finished. Returns whether it has. */
-  #answer({ request }: Waiting, found: ReturnType<(PastRead | RangeRead)['advance']>): boolean {
-    if (found === undefined) return false
-    if ('code' in found) request.fail(found)
-    else if (request.congested) request.fail(tooBusy())
-    else if ('rest' in found) {
-      if (found.rest.more) this.#parts.scanned(found.revision)
-      request.succeed(found)
-    } else request.succeed({ revision: request.body.revision, entries: found })
-    return true
   }
 }
 

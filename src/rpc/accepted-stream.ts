@@ -22,6 +22,7 @@ const DONE: CallStatus = Object.freeze({ code: status.OK, details: '' })
 interface StreamContext {
   readonly path: string
   readonly headers: Headers
+  readonly connection: number
   /** The client's address. */
   readonly peer: string
   /** See `IncomingStream`. */
@@ -66,6 +67,10 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageTa
   hear(listener: IncomingListener): void {
     this.#listener = listener
     if (listener.relieved !== undefined) this.context.backlog.streams.add(this)
+  }
+
+  get connection(): number {
+    return this.context.connection
   }
 
   get peerName(): string | undefined {

@@ -69,3 +69,10 @@ export function isLocalCall(
   const isHere = remoteAddress === localAddress || /^(?:::1$|(?:::ffff:)?127\.)/.test(remoteAddress)
   return isHere && RELAYED.every((name) => headers.get(name) === undefined)
 }
+
+let lastConnection = 0
+
+/** Returns a number for `Caller.connection`. */
+export function nextConnectionNumber(): number {
+  return ++lastConnection
+}

@@ -77,6 +77,8 @@ export interface Caller {
   readonly authorization?: string | undefined
   /** The caller's span, from the headers of a unary call. */
   readonly trace?: TraceContext | undefined
+  /** Tells the connections apart between which a node shares its time. Undefined: all such callers count as one. */
+  readonly connection?: number | string | undefined
   /** True if another node has forwarded the request. It must not be forwarded again. */
   readonly forwarded?: boolean
   /** In milliseconds since 1970. Default: none. */

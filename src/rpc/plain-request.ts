@@ -7,7 +7,9 @@ import { encodeHeaders, type Field } from './http2/hpack.ts'
 import type { Http2Stream, StreamListener } from './http2/stream.ts'
 
 /** A request that is not gRPC. Node's `IncomingMessage` is one, too, so handlers need not know the version of HTTP. */
-export type PlainRequest = Readable & Pick<IncomingMessage, 'method' | 'url' | 'headers'>
+export type PlainRequest = Readable &
+  Pick<IncomingMessage, 'method' | 'url' | 'headers'> &
+  Partial<Pick<IncomingMessage, 'socket'>>
 
 /** The response to such a request. Node's `ServerResponse` is one, too. */
 export interface PlainResponse extends Writable {

@@ -3,7 +3,15 @@ import type { Server as HttpServer } from 'node:http'
 import { createServer, type AddressInfo, type Server as NetServer, type Socket } from 'node:net'
 import { AcceptedStream } from './accepted-stream.ts'
 import { Backlog, NodeBacklog } from './backlog.ts'
-import { authorizationIn, callerOf, isFromNode, isLocalCall, needsLeader, traceIn } from './caller-headers.ts'
+import {
+  authorizationIn,
+  callerOf,
+  nextConnectionNumber,
+  isFromNode,
+  isLocalCall,
+  needsLeader,
+  traceIn,
+} from './caller-headers.ts'
 import { handlersOf } from './grpc-js-handlers.ts'
 import { Connection } from './http2/connection.ts'
 import { ErrorCode, PREFACE } from './http2/frames.ts'
@@ -19,6 +27,7 @@ import { status } from './status.ts'
 import { millisecondsOf } from './timeouts.ts'
 import type { Arrival, TlsAcceptor } from './tls/accepting.ts'
 import { onlyTrailers, type CallStatus } from './trailers.ts'
+import type { Turns } from './turns.ts'
 import { AcceptedCall, type UnaryContext, type UnaryHandler } from './unary-call.ts'
 
 export interface ServerOptions {
@@ -43,6 +52,8 @@ export interface ServerOptions {
    * Default: there is only gRPC.
    */
   readonly pages?: HttpServer
+  /** Shares the time between the connections. Default: everything is processed as it arrives. */
+  readonly turns?: Turns
   /** The limits of one connection. Default: `CONNECTION_LIMITS`, or `PEER_LIMITS` for other nodes. */
   readonly limits?: ConnectionLimits
 }
@@ -193,6 +204,7 @@ const NO_BYTES = new Uint8Array(0)
 
 /** An HTTP/2 connection of a client. */
 class ClientConnection implements AcceptedConnection {
+  readonly #number = nextConnectionNumber()
   readonly #arrival: Arrival
   readonly #options: ServerOptions
   readonly #unary: ReadonlyMap<string, UnaryHandler>
@@ -211,7 +223,7 @@ class ClientConnection implements AcceptedConnection {
     unary: ReadonlyMap<string, UnaryHandler>,
     streams: ReadonlyMap<string, AcceptedHandler>,
   ) {
-    const { connections, forwarded = false, windowBytes } = options
+    const { connections, forwarded = false, turns, windowBytes } = options
     this.#limits = options.limits ?? (forwarded ? PEER_LIMITS : CONNECTION_LIMITS)
     this.#arrival = arrival
     this.#options = options
@@ -224,11 +236,13 @@ class ClientConnection implements AcceptedConnection {
       windowBytes,
       backlog: this.#backlog,
       limits: this.#limits,
+      reader: turns?.reader.bind(turns),
     })
   }
 
   begin(first: Buffer): void {
-    this.#connection.receive(first)
+    // Through the socket's listener, so that it waits for its turn like the rest.
+    this.#arrival.socket.emit('data', first)
   }
 
   drain(): void {
@@ -334,6 +348,7 @@ class ClientConnection implements AcceptedConnection {
       handler,
       timeoutMs,
       forwarded,
+      connection: this.#number,
       peerName: this.#callerOf(headers),
       authorization: authorizationIn(headers),
       isNode: forwarded && isFromNode(headers),
@@ -372,6 +387,7 @@ class ClientConnection implements AcceptedConnection {
     const accepted = new AcceptedStream(stream, {
       path,
       headers,
+      connection: this.#number,
       peer: `${remoteAddress}:${remotePort}`,
       peerName: this.#callerOf(headers),
       certified: this.certified,

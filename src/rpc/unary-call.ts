@@ -41,6 +41,7 @@ export interface UnaryContext {
   /** The time-out of the call, in milliseconds; undefined if it has none. */
   readonly timeoutMs: number | undefined
   readonly forwarded: boolean
+  readonly connection: number
   readonly peerName: string | undefined
   readonly authorization: string | undefined
   readonly isNode: boolean
@@ -86,6 +87,10 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
 
   get forwarded(): boolean {
     return this.#context.forwarded
+  }
+
+  get connection(): number {
+    return this.#context.connection
   }
 
   get peerName(): string | undefined {

@@ -8,6 +8,7 @@ import { ConfigurationError, NotReadyError } from '../errors.ts'
 import { NodeBacklog } from '../rpc/backlog.ts'
 import { OpenConnections, type ConnectionRules } from '../rpc/open-connections.ts'
 import { Server } from '../rpc/server.ts'
+import { Turns } from '../rpc/turns.ts'
 import type { PeersOnly } from './peers-only.ts'
 import { PEER_WINDOW_BYTES, peerKeepalive } from '../transport/dialing.ts'
 import { MAX_MESSAGE_BYTES } from '../wire/message-size.ts'
@@ -43,6 +44,7 @@ export interface ClientPort extends Port {
   readonly certificates: NodeCertificates
   /** Answers what is not gRPC on this port. */
   readonly pages: HttpServer
+  readonly turns: Turns
   /** Counts the unread answers on both ports. */
   readonly backlog: NodeBacklog
   /** Closes it at once, before there is a node behind it. */
@@ -67,6 +69,7 @@ export async function openClientPort(config: NodeConfig, logger: Logger, peers: 
   const connections = new OpenConnections(rules, { clock, logger })
   const backlog = new NodeBacklog()
   const pages = newPageServer()
+  const turns = new Turns(clock)
   const server = new Server({
     connections,
     backlog,
@@ -77,6 +80,7 @@ export async function openClientPort(config: NodeConfig, logger: Logger, peers: 
     windowBytes: CLIENT_WINDOW_BYTES,
     keepalive: { everyMs: CLIENT_KEEPALIVE_MS, timeoutMs: CLIENT_SILENCE_MS, clock },
     pages,
+    turns,
     tls: certificates.clients?.acceptor,
   })
   const close = (): void => {
@@ -86,7 +90,7 @@ export async function openClientPort(config: NodeConfig, logger: Logger, peers: 
   }
   try {
     const address = await listenOn(server, config.listen, '--listen', { logger })
-    return { server, connections, address, certificates, pages, backlog, close }
+    return { server, connections, address, certificates, pages, turns, backlog, close }
   } catch (error) {
     close()
     throw error

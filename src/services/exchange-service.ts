@@ -128,8 +128,8 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
     this.#stage = origin === 'node' ? 'serving' : 'greeting'
     this.#host = host
     this.#client = client
-    const { peerName, authorization } = client
-    this.#caller = { peerName, authorization, forwarded: origin !== 'client', trace: undefined }
+    const { connection, peerName, authorization } = client
+    this.#caller = { connection, peerName, authorization, forwarded: origin !== 'client', trace: undefined }
     this.#over = over
     this.#keepalive = new StreamKeepalive(
       host.clock,
@@ -294,11 +294,18 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
     }
   }
 
-  #callerOf({ peerName, authorization, trace }: ClientRequest): Caller {
+  #callerOf({ connection: theirs, peerName, authorization, trace }: ClientRequest): Caller {
     if (this.stream === 'client') return trace === undefined ? this.#caller : { ...this.#caller, trace }
     // As with the headers of a forwarded call, only a node with a certificate is believed about that of its client.
     const isCertified = this.#client.certified !== undefined
-    return { peerName: (isCertified && peerName) || undefined, authorization, forwarded: true, trace }
+    const connection = `${this.#caller.connection}/${theirs}`
+    return {
+      connection,
+      peerName: (isCertified && peerName) || undefined,
+      authorization,
+      forwarded: true,
+      trace,
+    }
   }
 
   #decode(id: number, type: 'command' | 'hold', bytes: Uint8Array): Command | undefined {

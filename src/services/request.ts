@@ -95,6 +95,10 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
     this.bytes = bytes
   }
 
+  get connection(): Caller['connection'] {
+    return this.caller.connection
+  }
+
   get congested(): boolean {
     return this.responder.congested === true
   }

@@ -7,7 +7,7 @@ import {
   HOLD_MS,
   CompactionSchedule,
 } from '../../src/replica/state/compaction-schedule.ts'
-import { LongReads } from '../../src/replica/reads.ts'
+import { LongReads } from '../../src/replica/long-reads.ts'
 import type { PendingRead } from '../../src/replica/pending.ts'
 import { tooBusy } from '../../src/replica/refusals.ts'
 import { type ErrorDetail, refusal } from '../../src/wire/error-detail.ts'

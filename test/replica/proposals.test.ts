@@ -41,6 +41,8 @@ function entry(index: number): LogEntry {
   return { index, term: 1, kind: EntryKind.Command, data, checksum: 0, encoded: data, size: 0 }
 }
 
+const ANY: PendingWrite = { kind: EntryKind.Command, data: new Uint8Array(0) }
+
 describe('proposals', () => {
   it('are answered in the order of the log, each by its own entry', () => {
     const ended: string[] = []
@@ -94,7 +96,7 @@ describe('proposals', () => {
     place(waiting, 1)
     waiting.add(call('queued', ended))
     waiting.failAll(NOT_EXECUTED, UNKNOWN)
-    assert.deepEqual([waiting.due, waiting.waiting, waiting.full], [false, 0, false])
+    assert.deepEqual([waiting.due, waiting.waiting, !waiting.hasRoomFor(ANY)], [false, 0, false])
     waiting.add(call('new', ended))
     place(waiting, 3)
     waiting.applied(entry(1), DONE)
@@ -143,14 +145,14 @@ describe('proposals', () => {
     const few = proposals(2)
     few.add(call('a', []))
     place(few, 1)
-    assert.equal(few.full, false)
+    assert.equal(!few.hasRoomFor(ANY), false)
     few.add(call('b', []))
-    assert.equal(few.full, true)
+    assert.equal(!few.hasRoomFor(ANY), true)
     few.applied(entry(1), DONE)
-    assert.equal(few.full, false)
+    assert.equal(!few.hasRoomFor(ANY), false)
     const large = proposals(100)
     for (let i = 0; i < 10; i++) large.add(call('x', []))
-    assert.equal(large.full, true)
+    assert.equal(!large.hasRoomFor(ANY), true)
   })
 })
 

@@ -16,11 +16,16 @@ const BATCH_BYTES = 1024 * 1024
  */
 const UNCOMMITTED_BYTES = 4 * BATCH_BYTES
 
+/** When a limit of waiting requests is reached, clients that have not caused it are admitted up to this many times the limit. */
+export const RESERVE = 1.125
+
 /** Stands for an entry between two batches. The core appends configurations by itself, and nobody waits for them here. */
 const CONFIGURATION: PendingWrite = Object.freeze({
   kind: EntryKind.Configuration,
   data: new Uint8Array(0),
 })
+
+const NO_SOURCES: ReadonlySet<unknown> = new Set()
 
 export interface ProposalLimits {
   /** The most writes that may wait, for their turn or for their commit. */
@@ -44,6 +49,8 @@ export class Proposals {
   #headIndex: LogIndex = 0
   #queuedBytes = 0
   #bytesInLog = 0
+  /** The sources of the writes that did not fit into the last batch. */
+  #backlogged: ReadonlySet<unknown> = NO_SOURCES
 
   constructor(limits: ProposalLimits) {
     this.#limits = limits
@@ -59,10 +66,12 @@ export class Proposals {
     if (this.#queuedBytes <= BATCH_BYTES) {
       this.#batch = this.#queued
       this.#queued = []
+      this.#backlogged = NO_SOURCES
     } else {
       const { batch, rest } = fairBatch(this.#queued, BATCH_BYTES)
       this.#batch = batch
       this.#queued = rest
+      this.#backlogged = new Set(rest.map(sourceOf))
     }
     return this.#batch
   }
@@ -71,10 +80,18 @@ export class Proposals {
     return this.#queued.length + this.#batch.length + this.#inLog.length - this.#head
   }
 
-  /** True if a limit is reached. Without limits the queue could grow until no write is answered in time. */
-  get full(): boolean {
+  /** False if a limit is reached. Without limits the queue could grow until no write got its result in time. */
+  hasRoomFor(write: PendingWrite): boolean {
     const { maxWaitingProposals, maxWaitingBytes } = this.#limits
-    return this.waiting >= maxWaitingProposals || this.#queuedBytes + this.#bytesInLog >= maxWaitingBytes
+    const used = Math.max(
+      this.waiting / maxWaitingProposals,
+      (this.#queuedBytes + this.#bytesInLog) / maxWaitingBytes,
+    )
+    if (used < 1) return true
+    const source = sourceOf(write)
+    return (
+      used < RESERVE && source !== undefined && this.#backlogged.size > 0 && !this.#backlogged.has(source)
+    )
   }
 
   add(write: PendingWrite): void {
@@ -200,12 +217,20 @@ export function fairBatch(waiting: readonly PendingWrite[], maxBytes: number): S
   return { batch, rest }
 }
 
-/** The class of each write: the bit length of the session's waiting bytes, up to and including this write. */
+/** The class of each write: the bit length of its source's waiting bytes, up to and including this write. */
 function waitingClasses(waiting: readonly PendingWrite[]): Uint8Array {
-  const bytesOfSession = new Map<number, number>()
-  return Uint8Array.from(waiting, ({ session, data }) => {
-    const bytes = data.length + (session === undefined ? 0 : (bytesOfSession.get(session) ?? 0))
-    if (session !== undefined) bytesOfSession.set(session, bytes)
+  const bytesOfSource = new Map<unknown, number>()
+  return Uint8Array.from(waiting, (write) => {
+    const source = sourceOf(write)
+    const bytes = write.data.length + (source === undefined ? 0 : (bytesOfSource.get(source) ?? 0))
+    if (source !== undefined) bytesOfSource.set(source, bytes)
     return 32 - Math.clz32(bytes)
   })
+}
+
+/** The client of a write: its session, which may outlast a connection, or else its connection. Undefined if it has neither. */
+function sourceOf({ session, request }: PendingWrite): number | string | undefined {
+  const connection = request?.connection
+  // Negative, because sessions have numbers, too.
+  return session ?? (typeof connection === 'number' ? -connection : connection)
 }

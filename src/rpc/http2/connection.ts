@@ -27,6 +27,9 @@ export interface ConnectionOptions {
   readonly limits?: ConnectionLimits
   /** Counts the bytes that wait to be sent. */
   readonly backlog?: { add(bytes: number): void }
+  /** Wraps the listener for the socket's data, to decide when that is processed. Default: right away. */
+  readonly reader?:
+    ((socket: Duplex, receive: (bytes: Buffer) => void) => (bytes: Buffer) => void) | undefined
   /** The clock for the limits. Default: the system's. */
   readonly clock?: Pick<Clock, 'now'>
 }
@@ -113,7 +116,7 @@ export class Connection implements StreamOwner, FrameHandler {
   /** Creates the server's side of a connection. */
   static accept(socket: Duplex, listener: ConnectionListener, options: ConnectionOptions): Connection {
     const connection = new Connection(true, listener, options)
-    connection.attach(socket)
+    connection.attach(socket, options.reader)
     return connection
   }
 
@@ -123,9 +126,10 @@ export class Connection implements StreamOwner, FrameHandler {
   }
 
   /** Sets the socket, which must be connected. The connection closes it in the end. */
-  attach(socket: Duplex): void {
+  attach(socket: Duplex, reader?: ConnectionOptions['reader']): void {
     this.#socket = socket
-    socket.on('data', (piece: Buffer) => this.receive(piece))
+    const receive = (piece: Buffer): void => this.receive(piece)
+    socket.on('data', reader?.(socket, receive) ?? receive)
     socket.on('error', (error: Error) => (this.#why ??= error.message))
     socket.on('close', () => this.#end())
     this.sending.attach(socket)

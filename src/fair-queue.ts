@@ -1,0 +1,84 @@
+/** The credit that a flow gets per round, in milliseconds. */
+const QUANTUM_MS = 1
+
+interface Flow<Item> {
+  readonly key: unknown
+  items: Item[]
+  /** The items before this one have been taken. */
+  head: number
+  creditMs: number
+}
+
+/**
+ * Work that waits for its turn, shared between its sources by cost instead of by arrival. This is deficit round robin as in
+ * FQ-CoDel (RFC 8290): a source that had nothing waiting goes ahead of those that have used up their credit. The items of one
+ * source keep their order.
+ */
+export class FairQueue<Item> {
+  size = 0
+  readonly #flows = new Map<unknown, Flow<Item>>()
+  /** Sets serve as queues: they keep their order, and remove their first element in constant time. */
+  readonly #fresh = new Set<Flow<Item>>()
+  readonly #old = new Set<Flow<Item>>()
+  #taken: Flow<Item> | undefined
+
+  /** True if this source has items waiting, or has had its turn lately. */
+  has(source: unknown): boolean {
+    return this.#flows.has(source)
+  }
+
+  /** @param isUrgent whether a new source goes ahead of the busy ones. Default: yes */
+  push(source: unknown, item: Item, isUrgent = true): void {
+    let flow = this.#flows.get(source)
+    if (flow === undefined) {
+      flow = { key: source, items: [], head: 0, creditMs: QUANTUM_MS }
+      this.#flows.set(source, flow)
+      ;(isUrgent ? this.#fresh : this.#old).add(flow)
+    }
+    flow.items.push(item)
+    this.size++
+  }
+
+  /** Removes the item whose turn it is. Call `charge` with the time that it then took. */
+  shift(): Item | undefined {
+    while (this.size > 0) {
+      const list = this.#fresh.size > 0 ? this.#fresh : this.#old
+      const flow = list.values().next().value!
+      const isEmpty = flow.head === flow.items.length
+      if (flow.creditMs > 0 && !isEmpty) return this.#take(flow)
+      list.delete(flow)
+      // An empty flow stays for a round, and until its debt is paid. Otherwise it would always come back as a new one.
+      if (isEmpty && flow.creditMs > 0 && list === this.#old) this.#flows.delete(flow.key)
+      else this.#old.add(flow)
+      if (flow.creditMs <= 0) flow.creditMs += QUANTUM_MS
+    }
+    return undefined
+  }
+
+  /** Charges the source of the item that was removed last. */
+  charge(milliseconds: number): void {
+    if (this.#taken !== undefined) this.#taken.creditMs -= milliseconds
+  }
+
+  /** Removes and returns all items, and forgets what the sources have used. */
+  clear(): Item[] {
+    const all = [...this.#flows.values()].flatMap(({ items, head }) => items.slice(head))
+    this.#flows.clear()
+    this.#fresh.clear()
+    this.#old.clear()
+    this.#taken = undefined
+    this.size = 0
+    return all
+  }
+
+  #take(flow: Flow<Item>): Item {
+    const item = flow.items[flow.head++]!
+    if (2 * flow.head >= flow.items.length) {
+      flow.items = flow.items.slice(flow.head)
+      flow.head = 0
+    }
+    this.size--
+    this.#taken = flow
+    return item
+  }
+}

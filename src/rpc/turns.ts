@@ -1,0 +1,71 @@
+import type { Duplex } from 'node:stream'
+import type { Clock } from '../clock.ts'
+import { FairQueue } from '../fair-queue.ts'
+
+/** Clients get this long before timers, the disk and other nodes have their turn, in milliseconds. */
+const TURN_MS = 4
+
+/** Received bytes are processed in pieces of this size: about a hundred small requests. */
+const PIECE_BYTES = 16 * 1024
+
+/** A socket is paused while this many of its bytes wait. */
+const MAX_WAITING_BYTES = 64 * 1024
+
+/**
+ * Shares the time that a node spends on what its clients send. Work is done right away while there is time left in this turn of
+ * the event loop. The rest waits for later turns, in which the connections that have cost least go first.
+ */
+export class Turns {
+  readonly #clock: Clock
+  readonly #waiting = new FairQueue<() => void>()
+  /** The time spent since other work last had a turn, in milliseconds. */
+  #spentMs = 0
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  /** @param isUrgent false for the first work of a connection, so that a flood of new ones does not pass the established ones */
+  run(connection: unknown, work: () => void, isUrgent = true): void {
+    if (this.#spentMs >= TURN_MS) return this.#waiting.push(connection, work, isUrgent)
+    this.#time(work)
+    if (this.#spentMs >= TURN_MS) this.#clock.soon(this.#next)
+  }
+
+  /** Returns the listener for a socket's data, which passes it to `receive` in order and in its turns. */
+  reader(socket: Duplex, receive: (bytes: Buffer) => void): (bytes: Buffer) => void {
+    let waitingBytes = 0
+    let reads = 0
+    return (bytes) => {
+      // The preface, the settings and their acknowledgment come before or with the first request.
+      const isUrgent = ++reads > 3
+      for (let at = 0; at < bytes.length; at += PIECE_BYTES) {
+        const piece = bytes.length <= PIECE_BYTES ? bytes : bytes.subarray(at, at + PIECE_BYTES)
+        waitingBytes += piece.length
+        const take = (): void => {
+          waitingBytes -= piece.length
+          if (waitingBytes === 0 && socket.isPaused()) socket.resume()
+          receive(piece)
+        }
+        this.run(socket, take, isUrgent)
+      }
+      if (waitingBytes >= MAX_WAITING_BYTES) socket.pause()
+    }
+  }
+
+  #time(work: () => void): number {
+    const began = this.#clock.now()
+    work()
+    const milliseconds = this.#clock.now() - began
+    this.#spentMs += milliseconds
+    return milliseconds
+  }
+
+  readonly #next = (): void => {
+    const waiting = this.#waiting
+    this.#spentMs = 0
+    while (waiting.size > 0 && this.#spentMs < TURN_MS) waiting.charge(this.#time(waiting.shift()!))
+    if (this.#spentMs >= TURN_MS) this.#clock.soon(this.#next)
+    else waiting.clear()
+  }
+}
