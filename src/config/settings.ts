@@ -141,6 +141,16 @@ export const SETTINGS = Object.freeze({
     10_000,
     'Maximum number of conditions, or operations per branch, in a transaction of the etcd API.',
   ),
+  /** Infinity: unknown, as for a node inside another program. */
+  memory: {
+    ...bytes(
+      GIB,
+      [192 * MIB, 64 * 1024 * GIB],
+      'Memory the node may use. Below 4GiB, the defaults of caches and buffers shrink to fit.',
+    ),
+    defaultText: "the cgroup's limit, or the machine's memory",
+    defaultValue: Infinity,
+  },
   maxWaitingProposals: count(
     65_536,
     10_000_000,

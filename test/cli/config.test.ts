@@ -36,6 +36,7 @@ describe('the configuration of a node', () => {
       peers,
       maxEtcdRequestBytes,
       maxMixedKeyBytes,
+      responseBytes,
       ...rest
     } = config
     assert.deepEqual([id, dataDir], ['n1', 'balsa-data/n1'])
@@ -45,7 +46,8 @@ describe('the configuration of a node', () => {
     assert.deepEqual([maxEtcdRequestBytes, maxMixedKeyBytes], [undefined, 4096])
     for (const [key, value] of Object.entries(rest))
       assert.equal(value, SETTINGS[key as SettingKey].defaultValue, key)
-    assert.equal(Object.keys(config).length, SETTING_KEYS.length + 2)
+    assert.equal(Object.keys(config).length, SETTING_KEYS.length + 3)
+    assert.equal(responseBytes, 256 * 1024 * 1024)
     assert.deepEqual(warnings, [])
     assert.ok(Object.isFrozen(config))
   })

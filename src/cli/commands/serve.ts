@@ -69,8 +69,8 @@ async function serve(
   // Listens from the beginning, so that a signal during the start is not missed.
   using stop = stopSignal(context.signals, { withParent: withParent ?? false })
   const file = await readConfigFile(path ?? (context.env.BALSA_CONFIG || undefined), context)
-  const { env, heapBytes } = context
-  const { config, warnings, newNodeProblem } = resolveConfig({ flags, env, file, heapBytes })
+  const { env, heapBytes, memoryBytes } = context
+  const { config, warnings, newNodeProblem } = resolveConfig({ flags, env, file, heapBytes, memoryBytes })
   if (newNodeProblem !== undefined && !existsSync(join(config.dataDir, IDENTITY_FILE)))
     throw new ConfigurationError(newNodeProblem)
   // Logs to the stream, not to the descriptor: the stream is flushed before the process ends.
