@@ -145,14 +145,33 @@ describe('proposals', () => {
     const few = proposals(2)
     few.add(call('a', []))
     place(few, 1)
-    assert.equal(!few.hasRoomFor(ANY), false)
+    assert.equal(few.hasRoomFor(ANY), true)
     few.add(call('b', []))
-    assert.equal(!few.hasRoomFor(ANY), true)
+    assert.equal(few.hasRoomFor(ANY), false)
     few.applied(entry(1), DONE)
-    assert.equal(!few.hasRoomFor(ANY), false)
+    assert.equal(few.hasRoomFor(ANY), true)
     const large = proposals(100)
     for (let i = 0; i < 10; i++) large.add(call('x', []))
-    assert.equal(!large.hasRoomFor(ANY), true)
+    assert.equal(large.hasRoomFor(ANY), false)
+  })
+
+  it('still admit other connections when one has filled the queue, and propose their writes first', () => {
+    const waiting = proposals(1000, 16 * MiB)
+    const from = (connection: number, bytes: number): PendingWrite => {
+      const write = call('', [], bytes)
+      return { ...write, request: { ...write.request!, connection } }
+    }
+    for (let i = 0; i < 32; i++) waiting.add(from(1, MiB / 2))
+    place(waiting, 1)
+    const modest = from(2, MiB / 2)
+    assert.deepEqual(
+      [from(1, 10), modest, ANY].map((write) => waiting.hasRoomFor(write)),
+      [false, true, false],
+    )
+    waiting.add(modest)
+    assert.ok(waiting.next().includes(modest))
+    for (let i = 0; i < 3; i++) waiting.add(from(3, MiB / 2))
+    assert.equal(waiting.hasRoomFor(from(4, 10)), false, 'the reserve is limited, too')
   })
 })
 

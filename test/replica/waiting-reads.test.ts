@@ -32,7 +32,7 @@ class Stage {
     state: { machine: new Machine() as unknown as StateMachine },
     clock: this.clock,
     maxAnswerBytes: 1000,
-    leases: { answer: () => assert.fail('nobody asks for leases') },
+    leases: { answer: () => void this.log.push('renewal') },
     entryBefore: () => 0,
     scanned() {},
     unreadable: () => ({ ...STOPPING, message: 'unreadable' }),
@@ -94,6 +94,26 @@ describe('confirmed reads', () => {
     await clock.settle()
     assert.deepEqual(stage.take(), ['d', 'e', 'f', 'something else', 'g', 'stale', 'h'])
     assert.equal(reads.count, 0)
+  })
+
+  it('of a light connection pass the backlog of a heavy one, and renewals do not wait at all', async () => {
+    const stage = new Stage()
+    const from = (connection: number, name: string, ms: number) => ({ ...stage.call(name, ms), connection })
+    stage.confirmed(...[1, 2, 3, 4, 5].map((n) => from(1, `h${n}`, 3)))
+    const leases = { leases: [1n], keys: false, renew: true }
+    const renewal = {
+      ...from(1, '', 0),
+      body: { keys: [], consistency: 'linearizable', revision: 0, leases },
+    } as const
+    const light = from(2, 'light', 0)
+    assert.deepEqual(
+      [from(1, '', 0), light, renewal].map((read) => stage.reads.isModest(read)),
+      [false, true, true],
+    )
+    stage.confirmed(light, renewal)
+    assert.deepEqual(stage.take(), ['h1', 'h2', 'renewal'])
+    await stage.clock.settle()
+    assert.deepEqual(stage.take(), ['h3', 'light', 'h4', 'h5'])
   })
 
   it('are served one a turn at least, however long each takes', async () => {
