@@ -31,6 +31,7 @@ const programs = {
   interop: 'test/campaigns/interop/main.ts',
   'disk-faults': 'test/campaigns/disk-faults/main.ts',
   'disk-space': 'test/campaigns/disk-space/main.ts',
+  overload: 'test/campaigns/overload/main.ts',
   http2: 'test/campaigns/http2/main.ts',
 }
 

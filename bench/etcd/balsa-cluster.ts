@@ -7,7 +7,15 @@ import {
   type LocalCluster,
   type LocalNode,
 } from '../local-cluster.ts'
-import { eventually, keyName, type Api, type Member, type Pair, type System } from './system.ts'
+import {
+  eventually,
+  keyName,
+  type Api,
+  type Launcher,
+  type Member,
+  type Pair,
+  type System,
+} from './system.ts'
 import { methodsOf } from './unary.ts'
 
 /** Three nodes as `balsa cluster start` starts them, data in `dir` or in a folder that goes at the end. */
@@ -103,14 +111,15 @@ export class BalsaCluster implements System {
   }
 
   /** Starts a node that was killed, and waits for nothing. */
-  start(member: Member): void {
+  start(member: Member, launcher: Launcher = (_id, command) => command): void {
     const { restartCommand } = this.#cluster.nodes.find(({ id }) => id === member.id)!
-    const child = spawn('sh', ['-c', `exec ${restartCommand}`], { stdio: 'ignore' })
+    const [program, ...args] = launcher(member.id, ['sh', '-c', `exec ${restartCommand} "$@"`, 'sh'])
+    const child = spawn(program!, args, { stdio: 'ignore' })
     this.#restarted.set(member.id, child)
   }
 
-  async restart(member: Member): Promise<void> {
-    this.start(member)
+  async restart(member: Member, launcher?: Launcher): Promise<void> {
+    this.start(member, launcher)
     await eventually(async () => {
       const { nodes } = await this.#client.status()
       const ends = nodes.map(({ lastApplied, reachable }) => (reachable ? lastApplied : null))

@@ -3,7 +3,7 @@ import { closeSync, mkdirSync, openSync } from 'node:fs'
 import { join } from 'node:path'
 import { endProcess } from '../local-cluster.ts'
 import { freeBasePort } from '../ports.ts'
-import { eventually, keyName, type Member, type Pair, type System } from './system.ts'
+import { eventually, keyName, type Launcher, type Member, type Pair, type System } from './system.ts'
 import { PROGRAMS } from './preconditions.ts'
 import { methodsOf, UnaryClient } from './unary.ts'
 
@@ -31,9 +31,13 @@ export async function startEtcd(
   fromPort: number,
   count = 3,
   flags: readonly string[] = [],
+  launcher: Launcher = (_id, command) => command,
 ): Promise<System> {
   const base = await freeBasePort(fromPort, count, PEER_PORT_OFFSET)
-  const members = Array.from({ length: count }, (_, i) => new EtcdMember(dir, base, i, count, flags))
+  const members = Array.from(
+    { length: count },
+    (_, i) => new EtcdMember(dir, base, i, count, flags, launcher),
+  )
   for (const member of members) member.start()
   const system = new EtcdCluster(members)
   try {
@@ -135,10 +139,17 @@ class EtcdMember {
   readonly address: string
   readonly client: UnaryClient
   readonly #log: string
-  readonly #args: readonly string[]
+  readonly #command: readonly string[]
   #child: ChildProcess | undefined
 
-  constructor(dir: string, base: number, index: number, count: number, flags: readonly string[]) {
+  constructor(
+    dir: string,
+    base: number,
+    index: number,
+    count: number,
+    flags: readonly string[],
+    launcher: Launcher,
+  ) {
     const peerUrl = (i: number): string => `http://127.0.0.1:${base + PEER_PORT_OFFSET + i}`
     this.id = `e${index + 1}`
     this.address = `127.0.0.1:${base + index}`
@@ -147,14 +158,15 @@ class EtcdMember {
     this.#log = join(dir, `${this.id}.log`)
     const cluster = Array.from({ length: count }, (_, i) => `e${i + 1}=${peerUrl(i)}`)
     const clientUrl = `http://${this.address}`
-    this.#args = [
+    this.#command = launcher(this.id, [
+      PROGRAMS.etcd.file,
       ...['--name', this.id, '--data-dir', join(dir, this.id)],
       ...['--listen-client-urls', clientUrl, '--advertise-client-urls', clientUrl],
       ...['--listen-peer-urls', peerUrl(index), '--initial-advertise-peer-urls', peerUrl(index)],
       ...['--initial-cluster', cluster.join(',')],
       ...TIMING,
       ...flags,
-    ]
+    ])
   }
 
   get pid(): number {
@@ -163,7 +175,7 @@ class EtcdMember {
 
   start(): void {
     const log = openSync(this.#log, 'a')
-    const child = spawn(PROGRAMS.etcd.file, this.#args, { stdio: ['ignore', log, log] })
+    const child = spawn(this.#command[0]!, this.#command.slice(1), { stdio: ['ignore', log, log] })
     closeSync(log)
     // It does not outlive this process.
     const end = (): void => void child.kill('SIGKILL')

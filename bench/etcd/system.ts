@@ -9,6 +9,9 @@ export interface Member {
   readonly pid: number
 }
 
+/** Rewrites the command line that starts a member. The result must `exec` the member, so that it keeps the process id. */
+export type Launcher = (id: string, command: readonly string[]) => readonly string[]
+
 export type Api = 'balsa' | 'etcd'
 
 /** What is compared: three nodes on this machine, which the same requests are put to. */

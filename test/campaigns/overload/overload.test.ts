@@ -1,0 +1,36 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { memoryCgroupIn } from './cgroups.ts'
+import { type Observations, problemsOf, type Result } from './verdict.ts'
+
+test('each criterion fails an overload scenario by itself', () => {
+  const fast = new Array<number>(100).fill(5)
+  const latencies = { put: fast, get: fast, watch: fast }
+  const problems = (result: Partial<Result>, client: Partial<Observations> = {}): string[] => {
+    const clients = [{ api: 'etcd', latencies, errors: [], isLeaseLost: false, ...client } as const]
+    return problemsOf({ clients, deaths: [], hasLeaderChanged: false, peakMiB: 512, ...result }, 512)
+  }
+  assert.deepEqual(problems({}, { latencies: { ...latencies, put: [900, ...fast] } }), [])
+  assert.deepEqual(problems({}, { latencies: { ...latencies, put: [900, 100, ...fast] } }), [
+    'etcd API too slow',
+  ])
+  assert.deepEqual(problems({}, { latencies: { ...latencies, watch: [] } }), ['etcd API measured no watch'])
+  assert.deepEqual(problems({}, { errors: ['a', 'b'] }), ['etcd API had 2 errors'])
+  assert.deepEqual(problems({}, { isLeaseLost: true }), ['etcd API lost its lease'])
+  assert.deepEqual(problems({ deaths: ['n1 died'] }), ['n1 died'])
+  assert.deepEqual(problems({ hasLeaderChanged: true }), ['leader changed'])
+  assert.deepEqual(problems({ peakMiB: 513 }), ['memory above 512 MiB'])
+  assert.deepEqual(problems({ failure: 'loading failed' }), ['loading failed'])
+})
+
+test("only the process's own memory cgroup is found", () => {
+  const v1 = '40 36 0:36 /pod /cg/memory rw - cgroup cgroup rw,memory'
+  const v2 = '46 36 0:42 / /cg/unified rw - cgroup2 cgroup2 rw'
+  assert.deepEqual(memoryCgroupIn('4:memory:/pod/a\n0::/', `${v2}\n${v1}`), {
+    version: 1,
+    dir: '/cg/memory/a',
+  })
+  assert.deepEqual(memoryCgroupIn('0::/a/b', v2), { version: 2, dir: '/cg/unified/a/b' })
+  assert.equal(memoryCgroupIn('4:memory:/other', v1), undefined)
+  assert.equal(memoryCgroupIn('0::/../a', v2), undefined)
+})
