@@ -16,6 +16,7 @@ export interface ClusterOptions {
 }
 
 const BASE_PORT = 27_001
+const ETCD_BASE_PORT = 29_001
 
 /** Three nodes on loopback, each with a memory limit. */
 export class LimitedCluster implements AsyncDisposable {
@@ -35,7 +36,7 @@ export class LimitedCluster implements AsyncDisposable {
     const launcher: Launcher = (id, command) =>
       this.#cgroups?.confine(id, command) ?? (etcd ? command : [...command, '--memory', `${memory}MiB`])
     this.#dir = await mkdtemp(join(tmpdir(), 'balsa-overload-'))
-    if (etcd) return (this.#system = await startEtcd(this.#dir, BASE_PORT, 3, [], launcher))
+    if (etcd) return (this.#system = await startEtcd(this.#dir, ETCD_BASE_PORT, 3, [], launcher))
     const balsa = (this.#system = await startBalsa(join(this.#dir, 'cluster'), BASE_PORT))
     // `cluster start` cannot give each node its own cgroup. Restarting the leader last costs only one election.
     const leader = await balsa.leader()

@@ -1,4 +1,4 @@
-import { connect, constants, type ClientHttp2Session } from 'node:http2'
+import { connect, constants, type ClientHttp2Session, type ClientHttp2Stream } from 'node:http2'
 import { Client, credentials, type ClientDuplexStream } from '@grpc/grpc-js'
 import { grpcFrame } from '../../../bench/etcd/h2load.ts'
 import { methodsOf, type UnaryMethod } from '../../../bench/etcd/unary.ts'
@@ -54,16 +54,21 @@ export class DiscardingConnection {
     return !this.#session.closed && !this.#session.destroyed
   }
 
-  /** Never rejects. */
-  call(method: UnaryMethod, request: object, abandonAfterMs?: number): Promise<CallResult> {
-    const result = { status: 'disconnected', bytes: 0 }
-    if (!this.isOpen) return Promise.resolve(result)
-    const stream = this.#session.request({
+  /** Starts a call whose messages the caller frames itself. */
+  open(method: UnaryMethod): ClientHttp2Stream {
+    return this.#session.request({
       ':method': 'POST',
       ':path': method.path,
       'content-type': 'application/grpc',
       te: 'trailers',
     })
+  }
+
+  /** Never rejects. */
+  call(method: UnaryMethod, request: object, abandonAfterMs?: number): Promise<CallResult> {
+    const result = { status: 'disconnected', bytes: 0 }
+    if (!this.isOpen) return Promise.resolve(result)
+    const stream = this.open(method)
     const readStatus = ({ 'grpc-status': code }: Record<string, unknown>): void => {
       if (typeof code === 'string') result.status = code === '0' ? 'ok' : `gRPC status ${code}`
     }

@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { request, type IncomingMessage } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { grpcFrame } from '../../../bench/etcd/h2load.ts'
 import { DATA, type DataSet, firstKeys, keyOf, scaled } from './data.ts'
 import { DiscardingConnection, ETCD, openStream, type WatchResponse } from './etcd-api.ts'
 
@@ -60,6 +61,7 @@ export const SCENARIOS: readonly Scenario[] = Object.freeze([
   { name: 'sorts', title: 'Ten sorts of a million keys, limit 1', data: 'million', run: sortByModification },
 ])
 
+const GRPC_HEADER_BYTES = 5
 const WRITES_IN_FLIGHT = 1000
 const FLOODED_KEYS = 10_000
 const MAX_OPEN_CONNECTIONS = 2000
@@ -111,20 +113,35 @@ async function floodConnections({ address, scale, seconds }: Target): Promise<st
 /** Never cancels a watch, like a client that leaks them. */
 async function floodWatches({ address, scale, seconds }: Target): Promise<string> {
   const tally = new Tally()
+  const method = ETCD.watch.Watch!
   let next = 0
+  const createRequest = (): Buffer => {
+    // Every other one is a range.
+    const rangeEnd = next % 2 === 0 ? undefined : keyOf('idle', next + 1)
+    return grpcFrame(method.requestSerialize({ createRequest: { key: keyOf('idle', next++), rangeEnd } }))
+  }
   for (let i = 0; i < 8; i++) {
-    const stream = openStream<WatchResponse>(address, ETCD.watch.Watch!)
-    const create = (): void => {
-      // Every other one is a range.
-      const rangeEnd = next % 2 === 0 ? undefined : keyOf('idle', next + 1)
-      stream.write({ createRequest: { key: keyOf('idle', next++), rangeEnd } })
-    }
-    stream.on('error', () => tally.add('streams failed'))
-    stream.on('data', ({ canceled }: WatchResponse) => {
-      tally.add(canceled ? 'refused' : 'ok')
-      create()
+    // grpc-js writes one message at a time, which is too slow for a flood.
+    const stream = new DiscardingConnection(address).open(method)
+    const create = (count: number): void =>
+      void stream.write(Buffer.concat(Array.from({ length: count }, createRequest)))
+    let unread = Buffer.alloc(0)
+    stream.on('error', () => {}).on('close', () => tally.add('streams closed'))
+    stream.on('data', (chunk: Buffer) => {
+      unread = Buffer.concat([unread, chunk])
+      let responses = 0
+      for (; unread.length >= GRPC_HEADER_BYTES; responses++) {
+        const end = GRPC_HEADER_BYTES + unread.readUInt32BE(1)
+        if (unread.length < end) break
+        const { canceled } = method.responseDeserialize(
+          unread.subarray(GRPC_HEADER_BYTES, end),
+        ) as WatchResponse
+        tally.add(canceled ? 'refused' : 'ok')
+        unread = unread.subarray(end)
+      }
+      if (stream.writable) create(responses)
     })
-    for (let j = 0; j < scaled(100, scale); j++) create()
+    create(scaled(100, scale))
   }
   await sleep(seconds * 1000)
   return tally.text()
