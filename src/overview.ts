@@ -71,7 +71,7 @@ function formatMicros(micros: number): string {
 }
 
 /** A node's health in a word or two. */
-export type Condition = 'serving' | 'connected' | 'unreachable' | 'no leader' | 'disk low' | 'alarm'
+export type Condition = 'serving' | 'connected' | 'unreachable' | 'no leader' | 'disk low' | 'memory low' | 'alarm'
 
 /** Shortens the sentence in which a node tells its health. */
 export function conditionOf({ reachable, health }: { reachable: boolean; health: string }): Condition {
@@ -79,6 +79,7 @@ export function conditionOf({ reachable, health }: { reachable: boolean; health:
   if (health === 'serving') return health
   if (health.startsWith('connected')) return 'connected'
   if (health.startsWith('no leader')) return 'no leader'
+  if (health.startsWith('low on memory')) return 'memory low'
   return health.startsWith('low on disk') ? 'disk low' : 'alarm'
 }
 
@@ -90,6 +91,8 @@ export const CURES: Readonly<Partial<Record<Condition, string>>> = Object.freeze
     'Write a backup, and keep the data directories of all nodes. `balsa recover --data DIR` checks that of a stopped node, and says what can be repaired.',
   'disk low':
     'Free space or enlarge the disk. `balsa status --disk` shows what takes it, and `balsa compact` deletes old history.',
+  'memory low':
+    'Delete keys, run `balsa compact`, or restart the node that has too little memory with a higher limit.',
 })
 
 /** A node's own account of the replication: a part of its status. */

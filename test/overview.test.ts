@@ -22,6 +22,7 @@ const CASES: readonly (readonly [string, Partial<StatusResponse>, Problem['kind'
   ['a stopped standby', { follow: { ...follow, error: 'diverged', stopped: true } }, 'standby'],
   ['a late standby', { follow: { ...follow, lagMs: 61_000 } }, 'standby'],
   ['a full disk', { health: 'low on disk space' }, 'disk low'],
+  ['too little memory', { health: 'low on memory' }, 'memory low'],
   [
     'an old certificate',
     { certificates: [{ port: 'p', expiresAtMs: 1, warning: 'expires' }] },
@@ -70,6 +71,7 @@ describe('the list of problems', () => {
       unreachable: ['up{'],
       'no leader': ['balsa_ready == 0'],
       'disk low': ['balsa_disk_low'],
+      'memory low': ['balsa_memory_low'],
       alarm: ['balsa_alarm'],
       certificate: ['balsa_certificate_expiry_timestamp_seconds'],
       archive: ['balsa_archive_failing'],

@@ -148,6 +148,31 @@ tests:
               summary: Syncs on n1 often take more than 100 ms
               description: Give the node a faster disk, or one of its own.
 
+  - name: keys fill the memory
+    interval: 1m
+    input_series:
+      - series: balsa_memory_budget_used_ratio{job="balsa",instance="n1"}
+        values: 0.5x4 0.9x9 1x5
+      - series: balsa_memory_low{job="balsa",instance="n1"}
+        values: 0x14 1x5
+    alert_rule_test:
+      - { alertname: BalsaMemoryFillsUp, eval_time: 4m, exp_alerts: [] }
+      - alertname: BalsaMemoryFillsUp
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: balsa, instance: n1 }
+            exp_annotations:
+              summary: The index of n1 uses over 80% of its memory budget
+              description: Delete keys or raise the memory limit before new keys are refused.
+      - { alertname: BalsaMemoryIsLow, eval_time: 12m, exp_alerts: [] }
+      - alertname: BalsaMemoryIsLow
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: balsa, instance: n1 }
+            exp_annotations:
+              summary: n1 refuses new keys for lack of memory
+              description: Delete keys, or raise the memory limit of the node that `balsa status` names.
+
   - name: free space shrinks
     interval: 1m
     input_series:

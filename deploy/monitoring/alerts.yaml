@@ -26,6 +26,13 @@ groups:
           summary: '{{ $labels.instance }} reports damaged data or a nearly full disk'
           description: Run `balsa status` to see which, and follow docs/recovery.md.
 
+      - alert: BalsaMemoryIsLow
+        expr: balsa_memory_low == 1
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} refuses new keys for lack of memory'
+          description: Delete keys, or raise the memory limit of the node that `balsa status` names.
+
       - alert: BalsaDiskHangs
         expr: balsa_log_write_running_seconds > 10
         labels: { severity: critical }
@@ -40,6 +47,14 @@ groups:
         annotations:
           summary: 'Syncs on {{ $labels.instance }} often take more than 100 ms'
           description: Give the node a faster disk, or one of its own.
+
+      - alert: BalsaMemoryFillsUp
+        expr: balsa_memory_budget_used_ratio > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The index of {{ $labels.instance }} uses over 80% of its memory budget'
+          description: Delete keys or raise the memory limit before new keys are refused.
 
       - alert: BalsaDiskFillsUp
         expr: predict_linear(balsa_disk_free_bytes[1h], 4 * 3600) < 0

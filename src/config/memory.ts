@@ -1,8 +1,5 @@
 import { GIB, KIB, MIB } from './setting-kinds.ts'
 
-/** From this limit on, every size has its full default. */
-export const AMPLE_MEMORY_BYTES = 4 * GIB
-
 /**
  * The sizes of a node's caches, buffers and budgets for a memory limit, in bytes. Each is a fixed share of the limit, up to
  * a size beyond which more does not help. Together they take about a quarter; the rest is for Node.js and the index of keys.
@@ -18,6 +15,32 @@ export function sizesFor(memoryBytes: number) {
     maxWaitingProposals: Math.min(65_536, Math.floor(memoryBytes / (32 * KIB))),
     logTailBytes: share(128, 8 * MIB),
     cacheBytes: share(64, 32 * MIB),
+    maxConnections: Math.min(10_000, Math.floor(memoryBytes / (128 * KIB))),
     responseBytes: share(16, 256 * MIB),
+  }
+}
+
+/** The most bytes for each of the buffers that have no setting: LevelDB's, and the entries in flight to a follower. */
+export function maxBufferBytesFor(memoryBytes: number): number {
+  return Math.floor(memoryBytes / 128)
+}
+
+/** The memory that a node under load needs before it has any keys, with the smallest buffers. */
+const BASE_BYTES = 160 * MIB
+
+/** The same with the largest buffers. */
+const MAX_BASE_BYTES = 1.5 * GIB
+
+/** How a memory limit is divided for the index, in bytes. All but `historyBytes` are Infinity if the limit is. */
+export function indexBudgetsFor(memoryBytes: number) {
+  const totalBytes = Math.max(16 * MIB, (memoryBytes - BASE_BYTES) / 2, (memoryBytes - MAX_BASE_BYTES) * 0.9)
+  const historyBytes = Math.min(64 * MIB, Math.floor(totalBytes / 8))
+  return {
+    /** For keys, leases and history together. */
+    totalBytes,
+    /** For keys and leases. History may take twice its budget while an archive or a scan needs it, and is freed with a delay. */
+    liveBytes: totalBytes - 3 * historyBytes,
+    /** For history, by default. */
+    historyBytes,
   }
 }

@@ -57,6 +57,11 @@ export class Leases {
     return this.#leases.size
   }
 
+  /** The number of keys that have a lease. */
+  get keyCount(): number {
+    return this.#keys.size
+  }
+
   /** The set hash over all leases. */
   get hash(): bigint {
     return this.#hash.value

@@ -1,4 +1,4 @@
-import type { CommandResult } from '../kv/types.ts'
+import type { CommandResult, Operation } from '../kv/types.ts'
 import type { FastWrite } from '../nilext/fast-write.ts'
 import type { EntryKind, LogIndex, Proposal } from '../raft/types.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
@@ -42,6 +42,8 @@ export interface PendingWrite extends Proposal {
   readonly request?: Pending<CommandResult>
   /** It is refused while the disk is nearly full. Default: no, because it takes next to nothing or frees some. */
   readonly takesSpace?: boolean
+  /** What it does, if it is a command. Overwrites are allowed while memory is low. */
+  readonly operation?: Operation
   /** Writes of one session go into the log in the order in which they came. Default: it has none. */
   readonly session?: number | undefined
   /** The feature level that it needs. Default: the first one. */

@@ -61,6 +61,20 @@ export function lowSpace(nodes: readonly (readonly [NodeId, number])[], minFreeB
   return { ...refusal('RESOURCE_EXHAUSTED', message), lasting: true }
 }
 
+/**
+ * The index fills the memory that a member has for it.
+ *
+ * @param isFull true if history fills the rest, so that overwrites are refused too
+ */
+export function lowMemory(id: NodeId, limitBytes: number, isFull: boolean): ErrorDetail {
+  const message =
+    `low on memory: the index fills its share of ${id}'s ${mebibytes(limitBytes)}. ` +
+    (isFull
+      ? 'Writes are refused until history is compacted or memory is added; reads and deletes still work'
+      : 'New keys and leases are refused until keys are deleted or memory is added; reads, overwrites and deletes still work')
+  return { ...refusal('RESOURCE_EXHAUSTED', message), lasting: true }
+}
+
 /** Formats a number of bytes for people. */
 export function mebibytes(bytes: number): string {
   return `${(bytes / (1024 * 1024)).toFixed(1)} MiB`

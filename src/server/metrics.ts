@@ -333,6 +333,18 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     read: ({ disk }) => disk && Number(disk.lowOnSpace),
   },
   {
+    name: 'balsa_memory_budget_used_ratio',
+    type: 'gauge',
+    help: "Share of the index's memory budget in use",
+    read: ({ view }) => view.memory?.usedRatio ?? 0,
+  },
+  {
+    name: 'balsa_memory_low',
+    type: 'gauge',
+    help: '1 if new keys are refused for lack of memory',
+    read: ({ view }) => Number(view.memory?.isLow === true),
+  },
+  {
     name: 'balsa_checkpoint_age_seconds',
     type: 'gauge',
     help: 'Time since the last checkpoint',

@@ -173,11 +173,11 @@ function peerStatus(peer: ReplicaView['peers'][number], view: ReplicaView, membe
 }
 
 /** "serving", or the reason why this node cannot serve. */
-function healthOf({ leader, peers }: ReplicaView, disk: DiskStatus | undefined): string {
-  if (leader !== undefined) {
-    return disk?.lowOnSpace ? `low on disk space, ${mebibytes(disk.freeBytes)} left: no writes` : 'serving'
-  }
-  return noLeaderInWords(peers)
+function healthOf({ leader, memory, peers }: ReplicaView, disk: DiskStatus | undefined): string {
+  if (leader === undefined) return noLeaderInWords(peers)
+  if (disk?.lowOnSpace) return `low on disk space, ${mebibytes(disk.freeBytes)} left: no writes`
+  if (memory?.isLow) return `low on memory, ${memory.node} has ${mebibytes(memory.limitBytes)}: no new keys`
+  return 'serving'
 }
 
 /** Says that no leader is known, and why, as far as the connections to the peers show it. */

@@ -26,6 +26,8 @@ export interface Greeting {
   readonly featureLevel: number
   /** The size of its disk in bytes. Undefined or 0 if that is not known. */
   readonly diskBytes?: number | undefined
+  /** Its memory limit in bytes. Undefined if that is not known. */
+  readonly memoryBytes?: number | undefined
   /** The members as it knows them. Undefined while the cluster has its initial ones. */
   readonly members?: KnownMembers | undefined
 }

@@ -43,6 +43,8 @@ export interface Hello {
   readonly featureLevel: number
   /** The size of the sender's disk in bytes. Undefined if it does not know or say it. */
   readonly diskBytes?: number | undefined
+  /** The sender's memory limit in bytes. Undefined if it does not know or say it. */
+  readonly memoryBytes?: number | undefined
   /** The members as the sender knows them. Undefined while the cluster has its initial ones. */
   readonly members?: KnownMembers | undefined
 }
@@ -96,6 +98,7 @@ export const hello: MessageType<Hello> = message<Hello>({
   featureLevel: [15, uint],
   members: [16, optional(members)],
   diskBytes: [17, unlessZero(uint)],
+  memoryBytes: [18, unlessZero(uint)],
 })
 
 const firstFrame = message<{ readonly hello: Hello | undefined }>({ hello: [1, optional(hello)] })

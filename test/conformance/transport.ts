@@ -17,6 +17,7 @@ const SILENT_GREETING: Greeting = {
   ...{ starts: [], inMajority: false, isNew: false, peerAddress: '', featureLevel: 0 },
   members: undefined,
   diskBytes: undefined,
+  memoryBytes: undefined,
 }
 
 /** What every transport has to do. `makeLab` makes a network of its own for each test. */

@@ -4,12 +4,16 @@ import type { NodeId } from '../../raft/types.ts'
 import type { DiskSpace } from '../../storage/disk.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import { lowSpace } from '../refusals.ts'
-import type { StateMachine } from '../../kv/types.ts'
+import type { Operation, StateMachine } from '../../kv/types.ts'
 import type { DataDirectory, DirectoryUsage } from '../../storage/data-directory.ts'
 import type { Checkpointer } from '../state/checkpointer.ts'
+import type { MemoryGauge } from './memory.ts'
 
 /** The interval between checks of the free space, in milliseconds. */
 const CHECK_MS = 1000
+
+/** The same for memory, which fills much faster. */
+const MEMORY_CHECK_MS = 100
 
 /** Writes resume once this many times the limit is free. Otherwise a disk at its limit would switch back and forth. */
 const LIFT = 1.25
@@ -19,6 +23,13 @@ export interface SpaceGuardParts {
   readonly clock: Clock
   readonly logger: Logger
   readonly id: NodeId
+  /** Undefined if the node does not know its memory. */
+  readonly memory?: Pick<MemoryGauge, 'check' | 'refusal' | 'status'> | undefined
+}
+
+interface Peer {
+  readonly id: NodeId
+  readonly connected: boolean
 }
 
 export interface SpaceGuardSettings {
@@ -34,6 +45,8 @@ export interface SpaceGuardSettings {
  * Every node checks its own disk. A node that is low on space tells the leader in its heartbeat replies. The leader
  * refuses writes while its own disk is low, and while no majority of the nodes has enough space. If only a minority is
  * low, writes go on and may fill those disks: the cluster can work without them.
+ *
+ * Memory is guarded too; see `MemoryGauge`.
  */
 export class SpaceGuard {
   readonly #parts: SpaceGuardParts
@@ -44,11 +57,14 @@ export class SpaceGuard {
   diskBytes = 0
   /** The free space in bytes, at least 1, while this node is low on space; otherwise undefined. */
   lowSpaceBytes: number | undefined
-  /** True if this node or a peer is low on space, so that writes may have to be refused. */
+  /** True if this node or a peer is low on disk space. */
+  diskAlert = false
+  /** True if disk space or memory is low, so that writes may have to be refused. */
   alert = false
   #failed = false
   #stopped = false
   #timer: Timer | undefined
+  #memoryTimer: Timer | undefined
 
   constructor(parts: SpaceGuardParts, { minFreeBytes }: SpaceGuardSettings) {
     this.#parts = parts
@@ -57,13 +73,27 @@ export class SpaceGuard {
 
   /** Resolves after the first check. More checks follow at intervals. */
   async start(): Promise<void> {
+    this.#watchMemory()
+    await this.#watchDisk()
+  }
+
+  async #watchDisk(): Promise<void> {
     await this.#check()
-    if (!this.#stopped) this.#timer = this.#parts.clock.after(CHECK_MS, () => void this.start())
+    if (!this.#stopped) this.#timer = this.#parts.clock.after(CHECK_MS, () => void this.#watchDisk())
+  }
+
+  #watchMemory(): void {
+    const { clock, memory } = this.#parts
+    if (memory === undefined || this.#stopped) return
+    memory.check()
+    this.#raiseAlert()
+    this.#memoryTimer = clock.after(MEMORY_CHECK_MS, () => this.#watchMemory())
   }
 
   stop(): void {
     this.#stopped = true
     this.#timer?.cancel()
+    this.#memoryTimer?.cancel()
   }
 
   /** A follower has reported its free space in bytes; undefined if it is not low. */
@@ -78,7 +108,11 @@ export class SpaceGuard {
    *
    * @param peers the other members
    */
-  refusal(peers: readonly { readonly id: NodeId; readonly connected: boolean }[]): ErrorDetail | undefined {
+  refusal(peers: readonly Peer[], operation?: Operation): ErrorDetail | undefined {
+    return this.#diskRefusal(peers) ?? this.#parts.memory?.refusal(operation)
+  }
+
+  #diskRefusal(peers: readonly Peer[]): ErrorDetail | undefined {
     const own = this.lowSpaceBytes
     if (own !== undefined) return lowSpace([[this.#parts.id, own]], this.#minFreeBytes)
     if (this.#lowPeers.size === 0) return undefined
@@ -88,7 +122,8 @@ export class SpaceGuard {
   }
 
   #raiseAlert(): void {
-    this.alert = this.lowSpaceBytes !== undefined || this.#lowPeers.size > 0
+    this.diskAlert = this.lowSpaceBytes !== undefined || this.#lowPeers.size > 0
+    this.alert = this.diskAlert || this.#parts.memory?.status.isLow === true
   }
 
   async #check(): Promise<void> {

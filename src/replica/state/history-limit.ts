@@ -1,10 +1,10 @@
 import type { Logger } from 'pino'
+import { indexBudgetsFor } from '../../config/memory.ts'
 import type { HistoryUse, RetentionPolicy } from '../../kv/history/retention.ts'
 
-/** By default, history may take this part of the smallest disk of all nodes, and no more bytes than that of disk and memory. */
+/** By default, history may take this part of the smallest disk of all nodes, and no more bytes than that. */
 const PART_OF_DISK = 0.1
 const MOST_BYTES = 1024 * 1024 * 1024
-const MOST_INDEX_BYTES = 64 * 1024 * 1024
 
 /** While a disk is nearly full, this is enough, so that deleted keys make room. */
 const LEAST = { historyRevisions: 10_000, historyMs: 5 * 60_000 }
@@ -17,6 +17,8 @@ export interface HistoryLimitParts {
   readonly disks: () => readonly number[]
   /** True while one of them is nearly full. */
   readonly isLow: () => boolean
+  /** The smallest memory limit of all nodes, in bytes. Default: there is none. */
+  readonly memoryBytes?: () => number
   readonly logger: Pick<Logger, 'warn'>
 }
 
@@ -38,9 +40,10 @@ export class HistoryLimit {
   get policy(): Required<RetentionPolicy> {
     const { maxHistoryBytes } = this.#settings
     const { historyRevisions, historyMs } = this.#keepsAll && this.#parts.isLow() ? LEAST : this.#settings
+    const budgets = indexBudgetsFor(this.#parts.memoryBytes?.() ?? Infinity)
     if (maxHistoryBytes !== Infinity) {
       // Who has set nothing else keeps far more than a few minutes. That must fit into memory, too.
-      const indexBytes = MOST_INDEX_BYTES * Math.max(1, maxHistoryBytes / MOST_BYTES)
+      const indexBytes = budgets.historyBytes * Math.max(1, maxHistoryBytes / MOST_BYTES)
       const maxIndexBytes = this.#keepsAll ? indexBytes : Infinity
       return { historyRevisions, historyMs, maxHistoryBytes, maxIndexBytes }
     }
@@ -49,7 +52,7 @@ export class HistoryLimit {
       historyRevisions,
       historyMs,
       maxHistoryBytes: Math.min(MOST_BYTES, ofDisk),
-      maxIndexBytes: MOST_INDEX_BYTES,
+      maxIndexBytes: budgets.historyBytes,
     }
   }
 

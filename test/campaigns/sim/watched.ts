@@ -93,6 +93,10 @@ export class WatchedMachine implements StateMachine {
     return this.#machine.clusterTimeMs
   }
 
+  get indexUse() {
+    return this.#machine.indexUse
+  }
+
   get historyUse() {
     return this.#machine.historyUse
   }
