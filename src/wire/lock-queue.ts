@@ -1,0 +1,42 @@
+/** The number of keys, or of revisions, that a waiter reads first. */
+const FIRST_SPAN = 8
+
+/** The keys of a queue that were created in a span of revisions. */
+export interface QueueQuery {
+  /** 0: no lower bound. */
+  readonly minCreateRevision: number
+  readonly maxCreateRevision: number
+  /** The maximum number of keys; 0: all. */
+  readonly limit: number
+}
+
+/** The keys that a query found, all at one revision. */
+export interface QueuePage<Entry> {
+  readonly entries: readonly Entry[]
+  readonly revision: number
+}
+
+/**
+ * Finds a waiter's own place in the queue of a lock or an election, and the place right before it, without fetching the whole
+ * queue. Keys are ordered by lease, not by age, so a waiter with many before it reads ever longer spans of revisions before its own.
+ *
+ * @param token the revision that created the waiter's place
+ * @param isPlace false for other keys under the same prefix
+ * @returns as of `revision`: the places that `token` created, and the newest older one, if any
+ */
+export async function findNeighbors<Entry extends { readonly createRevision: number }>(
+  token: number,
+  read: (query: QueueQuery) => Promise<QueuePage<Entry>>,
+  isPlace: (entry: Entry) => boolean,
+): Promise<{ own: Entry[]; before: Entry | undefined; revision: number }> {
+  let query: QueueQuery = { minCreateRevision: 0, maxCreateRevision: token, limit: FIRST_SPAN }
+  for (let span = FIRST_SPAN; ; span *= 8) {
+    const { entries, revision } = await read(query)
+    const places = entries.filter(isPlace).sort((a, b) => a.createRevision - b.createRevision)
+    const before = places.findLast(({ createRevision }) => createRevision < token)
+    const isCut = query.limit > 0 && entries.length >= query.limit
+    if (!isCut && (before !== undefined || query.minCreateRevision === 0))
+      return { own: places.filter(({ createRevision }) => createRevision === token), before, revision }
+    query = { minCreateRevision: Math.max(0, token - span), maxCreateRevision: token, limit: 0 }
+  }
+}

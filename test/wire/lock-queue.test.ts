@@ -1,0 +1,40 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { findNeighbors } from '../../src/wire/lock-queue.ts'
+
+/** Searches keys with these create revisions, in this order. Negative numbers are keys that are not places. */
+async function search(token: number, revisions: readonly number[]) {
+  const all = revisions.map((each) => ({ createRevision: Math.abs(each), isPlace: each > 0 }))
+  let fetched = 0
+  const { own, before } = await findNeighbors(
+    token,
+    async ({ minCreateRevision: min, maxCreateRevision: max, limit }) => {
+      const matching = all.filter(({ createRevision }) => createRevision >= min && createRevision <= max)
+      const entries = matching.slice(0, limit || undefined)
+      fetched += entries.length
+      return { entries, revision: 1 }
+    },
+    ({ isPlace }) => isPlace,
+  )
+  return { hasPlace: own.length > 0, before: before?.createRevision, fetched }
+}
+
+const upTo = (count: number): number[] => Array.from({ length: count }, (_, i) => i + 1)
+
+describe('a waiter in a lock queue', () => {
+  it('fetches a few keys, however long the queue is', async () => {
+    assert.deepEqual(await search(4000, upTo(5000)), { hasPlace: true, before: 3999, fetched: 17 })
+    assert.deepEqual(await search(1, upTo(5000)), { hasPlace: true, before: undefined, fetched: 1 })
+  })
+
+  it('finds its predecessor across a long gap and among other keys', async () => {
+    const others = upTo(20).map((each) => -each - 10)
+    assert.equal((await search(1e9, [...others, 1e9, 2, 5])).before, 5)
+    const alone = await search(1e9, [...others, 1e9])
+    assert.deepEqual([alone.hasPlace, alone.before], [true, undefined])
+  })
+
+  it('notices that its own place is gone', async () => {
+    assert.equal((await search(50, upTo(49))).hasPlace, false)
+  })
+})
