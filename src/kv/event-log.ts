@@ -2,7 +2,6 @@ import { bytes, list, message, optional, uint } from '../wire/codec.ts'
 import { leaseId } from '../wire/leases.ts'
 import type { EventRange, Mirroring } from '../wire/mirroring.ts'
 import { anyNumber, hasEvent, type RecordedLease, recordedLease } from '../wire/revision-record.ts'
-import { rightsTable } from '../wire/rights.ts'
 import { Level } from './feature-level.ts'
 import {
   checkSeal,
@@ -142,7 +141,7 @@ export class EventLog implements LoggedEvents {
       if (lease === undefined) endedLeases.push(id)
       else if (!lease.isOwn) granted.push({ id, ttlMs: lease.ttlMs, isOwn: false })
     }
-    const rights = store.rights === this.#rights ? undefined : rightsTable.encode(store.rights.table)
+    const rights = store.rights === this.#rights ? undefined : store.rights.encoded
     touched.clear()
     this.#rights = store.rights
     const event = {

@@ -49,15 +49,28 @@ export class Rights {
   static readonly NONE = new Rights(NOBODY_ASKED)
 
   readonly table: RightsTable
-  /** As stored; empty if there is nothing. */
-  readonly encoded: Uint8Array
-  readonly checksum: number
+  /** The length of `encoded`. */
+  readonly size: number
+  /** False only for a table as it was imported from etcd, which orders names by their bytes. */
+  readonly isSorted: boolean
+  #encoded: Uint8Array | undefined
+  #checksum: number | undefined
   readonly #allowances = new Map<string, Allowance | undefined>()
 
-  constructor(table: RightsTable) {
+  /** @param previous the rights of which this table is a change. Then only the difference is encoded */
+  constructor(table: RightsTable, previous?: Rights) {
     this.table = table
-    this.encoded = rightsTable.encode(table)
-    this.checksum = this.encoded.length === 0 ? 0 : crc32(this.encoded)
+    this.size = previous ? previous.size + growth(previous.table, table) : this.encoded.length
+    this.isSorted = previous?.isSorted === true || (isSorted(table.users) && isSorted(table.roles))
+  }
+
+  /** As stored; empty if there is nothing. Made on demand: a checkpoint needs only the last of many changes. */
+  get encoded(): Uint8Array {
+    return (this.#encoded ??= rightsTable.encode(this.table))
+  }
+
+  get checksum(): number {
+    return (this.#checksum ??= this.size === 0 ? 0 : crc32(this.encoded))
   }
 
   /** Throws a WireError if the bytes are not those of `encoded`. */
@@ -71,11 +84,16 @@ export class Rights {
   }
 
   user(name: string): User | undefined {
-    return this.table.users.find((user) => user.name === name)
+    return this.#find(this.table.users, name)
   }
 
   role(name: string): Role | undefined {
-    return this.table.roles.find((role) => role.name === name)
+    return this.#find(this.table.roles, name)
+  }
+
+  #find<Item extends Named>(all: readonly Item[], name: string): Item | undefined {
+    const found = this.isSorted ? all[positionOf(all, name)] : all.find((each) => each.name === name)
+    return found?.name === name ? found : undefined
   }
 
   /**
@@ -112,7 +130,8 @@ export class Rights {
 
   /** One user and their roles, without the password. */
   shownOf(user: string | undefined): RightsTable {
-    const users = this.shown.users.filter(({ name }) => name === user)
+    const found = user === undefined ? undefined : this.user(user)
+    const users = found === undefined ? [] : [{ ...found, password: NO_BYTES }]
     const roles = this.table.roles.filter(({ name }) => users[0]?.roles.includes(name))
     return { ...this.table, users, roles }
   }
@@ -368,8 +387,8 @@ class Problem extends Error {
 export function changed(rights: Rights, change: RightsChange, featureLevel: number): Rights | ErrorDetail {
   try {
     const changes = rights.table.changes + 1
-    const next = new Rights({ ...tableAfter(rights, change, featureLevel), changes })
-    if (next.encoded.length > MAX_RIGHTS_BYTES)
+    const next = new Rights({ ...tableAfter(rights, change, featureLevel), changes }, rights)
+    if (next.size > MAX_RIGHTS_BYTES)
       return invalid(`all users and roles together have at most ${MAX_RIGHTS_BYTES} bytes`)
     return next
   } catch (error) {
@@ -392,7 +411,7 @@ function tableAfter(rights: Rights, change: RightsChange, featureLevel: number):
       return { ...table, enabled: false }
     case 'addUser':
       if (rights.user(user) !== undefined) throw new Problem(`there is a user ${user} already`, 'USER_EXISTS')
-      return withUser(table, {
+      return withUser(rights, {
         name: named(user, featureLevel),
         password,
         roles: user === ROOT ? [ROOT] : [],
@@ -402,12 +421,12 @@ function tableAfter(rights: Rights, change: RightsChange, featureLevel: number):
         throw new Problem(`${ROOT} is needed while rights are checked`, 'ROOT_IN_USE')
       return withoutUser(table, userOf(rights, user))
     case 'setPassword':
-      return withUser(table, { ...userOf(rights, user), password })
+      return withUser(rights, { ...userOf(rights, user), password })
     case 'grantRole': {
       const known = userOf(rights, user)
       if (role !== ROOT) roleOf(rights, role)
       if (known.roles.includes(role)) return table
-      return withUser(table, { ...known, roles: [...known.roles, role].sort() })
+      return withUser(rights, { ...known, roles: [...known.roles, role].sort() })
     }
     case 'revokeRole': {
       const known = userOf(rights, user)
@@ -415,25 +434,27 @@ function tableAfter(rights: Rights, change: RightsChange, featureLevel: number):
         throw new Problem(`${user} does not have the role ${role}`, 'ROLE_NOT_GRANTED')
       if (user === ROOT && role === ROOT && table.enabled)
         throw new Problem(`${ROOT} needs this role while rights are checked`, 'ROOT_IN_USE')
-      return withUser(table, { ...known, roles: known.roles.filter((each) => each !== role) })
+      return withUser(rights, { ...known, roles: known.roles.filter((each) => each !== role) })
     }
     case 'addRole':
       if (role === ROOT || rights.role(role) !== undefined)
         throw new Problem(`there is a role ${role} already`, 'ROLE_EXISTS')
-      return withRole(table, { name: named(role, featureLevel), permissions: [] })
+      return withRole(rights, { name: named(role, featureLevel), permissions: [] })
     case 'deleteRole': {
       const gone = roleOf(rights, role)
       return {
         ...table,
         roles: table.roles.filter((each) => each !== gone),
-        users: table.users.map((each) => ({ ...each, roles: each.roles.filter((name) => name !== role) })),
+        users: table.users.map((each) =>
+          each.roles.includes(role) ? { ...each, roles: each.roles.filter((name) => name !== role) } : each,
+        ),
       }
     }
     case 'grantPermission': {
       const known = roleOf(rights, role)
       const permission = permissionOf(change)
       const others = known.permissions.filter((each) => !hasSameKeys(each, permission))
-      return withRole(table, { ...known, permissions: [...others, permission] })
+      return withRole(rights, { ...known, permissions: [...others, permission] })
     }
     case 'revokePermission': {
       const known = roleOf(rights, role)
@@ -441,7 +462,7 @@ function tableAfter(rights: Rights, change: RightsChange, featureLevel: number):
       const permissions = known.permissions.filter((each) => !hasSameKeys(each, permission))
       if (permissions.length === known.permissions.length)
         throw new Problem(`${role} has no permission for exactly these keys`, 'PERMISSION_NOT_GRANTED')
-      return withRole(table, { ...known, permissions })
+      return withRole(rights, { ...known, permissions })
     }
     default:
       throw new Problem(`${JSON.stringify(action)} is no change of rights that this version knows`)
@@ -481,19 +502,62 @@ function hasSameKeys(a: Permission, b: Permission): boolean {
   return Buffer.compare(a.from, b.from) === 0 && Buffer.compare(a.to, b.to) === 0
 }
 
-/** Users and roles are in the order of their names. So the same rights have the same bytes. */
-function withUser(table: RightsTable, user: User): RightsTable {
-  return { ...table, users: sorted([...table.users.filter(({ name }) => name !== user.name), user]) }
+function withUser({ table, isSorted }: Rights, user: User): RightsTable {
+  return { ...table, users: withItem(table.users, user, isSorted) }
 }
 
 function withoutUser(table: RightsTable, user: User): RightsTable {
-  return { ...table, users: table.users.filter((each) => each !== user) }
+  return { ...table, users: table.users.toSpliced(table.users.indexOf(user), 1) }
 }
 
-function withRole(table: RightsTable, role: Role): RightsTable {
-  return { ...table, roles: sorted([...table.roles.filter(({ name }) => name !== role.name), role]) }
+function withRole({ table, isSorted }: Rights, role: Role): RightsTable {
+  return { ...table, roles: withItem(table.roles, role, isSorted) }
 }
 
-function sorted<Named extends { readonly name: string }>(all: Named[]): Named[] {
-  return all.sort((a, b) => (a.name < b.name ? -1 : 1))
+interface Named {
+  readonly name: string
+}
+
+/** Adds or replaces an item. Users and roles are in the order of their names, so that the same rights have the same bytes. */
+function withItem<Item extends Named>(all: readonly Item[], item: Item, isSorted: boolean): Item[] {
+  const sorted = isSorted ? all : all.toSorted((a, b) => (a.name < b.name ? -1 : 1))
+  const at = positionOf(sorted, item.name)
+  return sorted.toSpliced(at, sorted[at]?.name === item.name ? 1 : 0, item)
+}
+
+/** The position of the first item whose name is not before this one. */
+function positionOf(sorted: readonly Named[], name: string): number {
+  let low = 0
+  let high = sorted.length
+  while (low < high) {
+    const middle = (low + high) >>> 1
+    if (sorted[middle]!.name < name) low = middle + 1
+    else high = middle
+  }
+  return low
+}
+
+function isSorted(all: readonly Named[]): boolean {
+  return all.every(({ name }, i) => i === 0 || all[i - 1]!.name < name)
+}
+
+/** How many more bytes the encoding of `next` has. Each item is encoded on its own, so those that both share cancel out. */
+function growth(previous: RightsTable, next: RightsTable): number {
+  const [oldUsers, newUsers] = differingParts(previous.users, next.users)
+  const [oldRoles, newRoles] = differingParts(previous.roles, next.roles)
+  return (
+    rightsTable.encode({ ...next, users: newUsers, roles: newRoles }).length -
+    rightsTable.encode({ ...previous, users: oldUsers, roles: oldRoles }).length
+  )
+}
+
+/** Both lists without their common beginning and end. */
+function differingParts<Item>(a: readonly Item[], b: readonly Item[]): [Item[], Item[]] {
+  if (a === b) return [[], []]
+  const common = Math.min(a.length, b.length)
+  let start = 0
+  while (start < common && a[start] === b[start]) start++
+  let end = 0
+  while (start + end < common && a[a.length - 1 - end] === b[b.length - 1 - end]) end++
+  return [a.slice(start, a.length - end), b.slice(start, b.length - end)]
 }
