@@ -48,12 +48,13 @@ export function etcdServices({
   const protos = loadEtcdProtos()
   const store = new EtcdStore(router, callers)
   // Some clients only ever watch, or ask for the status. Their tokens live on, too.
-  const users: Pick<Callers, 'userOf' | 'userWith' | 'expiryOf'> = {
+  const users: Pick<Callers, 'hash' | 'userOf' | 'userWith' | 'expiryOf'> = {
     userOf(asking) {
       store.used(asking)
       return callers.userOf(asking)
     },
     userWith: (login) => callers.userWith(login),
+    hash: (password) => callers.hash(password),
     expiryOf: (asking, ifRenewed) => callers.expiryOf(asking, ifRenewed),
   }
   const node = new EtcdNode({ ...parts, callers: users, store })

@@ -3,13 +3,13 @@ import { ADMINISTRATION, EXPIRED, type Rights, ROOT, TOO_MANY, WRONG, WRONG_TOKE
 import type { HeldLeases } from '../kv/types.ts'
 import type { Caller } from '../rpc/message-stream.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
-import { isPassword } from '../wire/rights.ts'
+import { hashPassword, isPassword } from '../wire/rights.ts'
 import { RENEWED_MS, type TokenUser, userOfToken } from '../wire/token.ts'
 
 /** The most results that are remembered. */
 const MOST_KNOWN = 10_000
 
-/** The most passwords that are checked at a time. Each takes a thread of the pool for about 50 ms. */
+/** The most passwords that are hashed at a time. Each takes one of the four threads that the log needs too, for about 50 ms. */
 const MOST_AT_A_TIME = 2
 
 interface Credentials {
@@ -50,7 +50,7 @@ export class Callers {
   /** The requests of a stream come with the same header, many at a time. */
   #last = { header: '', hash: hashOf('') }
   #running = 0
-  /** Resume the checks that wait for their turn. */
+  /** Resume the hashes that wait for their turn. */
   readonly #waiting: (() => void)[] = []
   readonly #mostChecks: number
 
@@ -147,19 +147,27 @@ export class Callers {
   }
 
   async #check(hash: string, { name, password }: Credentials, stored: Uint8Array): Promise<string> {
+    const user = (await this.#inTurn(() => isPassword(password, stored))) ? name : WRONG
+    this.#remember(hash, { name, user, stored, expiresAtMs: Infinity })
+    return user
+  }
+
+  /** Hashes a new password, under the same limit as logins. Resolves to undefined if too many are waiting. */
+  async hash(password: string): Promise<Uint8Array | undefined> {
+    return this.#waiting.length < this.#mostChecks ? this.#inTurn(() => hashPassword(password)) : undefined
+  }
+
+  async #inTurn<Result>(hashing: () => Promise<Result>): Promise<Result> {
     if (this.#running < MOST_AT_A_TIME) this.#running++
     else await new Promise<void>((resolve) => this.#waiting.push(resolve))
-    let user = WRONG
     try {
-      if (await isPassword(password, stored)) user = name
+      return await hashing()
     } finally {
       // The next one takes its place.
       const next = this.#waiting.shift()
       if (next === undefined) this.#running--
       else next()
     }
-    this.#remember(hash, { name, user, stored, expiresAtMs: Infinity })
-    return user
   }
 
   /** The user who was found for this hash. Undefined if nobody was, or if the password has changed since. */

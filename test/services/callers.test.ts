@@ -20,6 +20,15 @@ describe('the callers of a node', () => {
     assert.equal(await callers.userOf(asking('web:other')), '')
   })
 
+  it('hash only two new passwords at a time, and let only so many wait', async () => {
+    const callers = new Callers({ rights: Rights.NONE }, 1)
+    const hashes = await Promise.all(['a', 'b', 'c', 'd'].map((password) => callers.hash(password)))
+    assert.deepEqual(
+      hashes.map((hash) => hash?.length),
+      [50, 50, 50, undefined],
+    )
+  })
+
   it('are known at once by a token, until it or its password ends', (t) => {
     const stored = Buffer.alloc(50, 1)
     const source = {
