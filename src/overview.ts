@@ -71,7 +71,8 @@ function formatMicros(micros: number): string {
 }
 
 /** A node's health in a word or two. */
-export type Condition = 'serving' | 'connected' | 'unreachable' | 'no leader' | 'disk low' | 'memory low' | 'alarm'
+export type Condition =
+  'serving' | 'connected' | 'unreachable' | 'no leader' | 'disk low' | 'memory low' | 'alarm'
 
 /** Shortens the sentence in which a node tells its health. */
 export function conditionOf({ reachable, health }: { reachable: boolean; health: string }): Condition {
