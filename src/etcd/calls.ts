@@ -4,9 +4,10 @@ import type { CallStatus } from '../rpc/trailers.ts'
 import type { UnaryHandler } from '../rpc/unary-call.ts'
 import { EtcdError, errors } from './errors.ts'
 import type { Method } from './messages.ts'
+import { PacedResponse } from './read-job.ts'
 import type { Caller, IncomingStream } from '../rpc/message-stream.ts'
 
-/** Answers a request. Resolves to the response: encoded, or as an object with the fields that are not empty. Rejects with EtcdError. */
+/** Answers a request. Resolves to the response: encoded, paced, or as an object with the fields that are not empty. Rejects with EtcdError. */
 export type Answer<Request = never> = (
   request: Request,
   caller: Caller,
@@ -25,8 +26,11 @@ export function unaryHandler(method: Method, answer: Answer): UnaryHandler {
       return
     }
     // Also what is wrong with the answer itself concerns only this call: it may be too long for JSON.
-    const respond = async (): Promise<void> =>
-      call.answer(encoded(method, await answer(request as never, call, call.request.length)))
+    const respond = async (): Promise<void> => {
+      const response = await answer(request as never, call, call.request.length)
+      if (response instanceof PacedResponse) await response.send(call)
+      else call.answer(encoded(method, response))
+    }
     respond().catch((error: unknown) => call.fail(statusOf(error)))
   }
 }

@@ -65,6 +65,8 @@ export const errors = Object.freeze({
   timedOut: error(UNAVAILABLE, 'request timed out'),
   connectionLost: error(UNAVAILABLE, 'request timed out, possibly due to connection lost'),
   corrupt: error(status.DATA_LOSS, 'corrupt cluster'),
+  responseTooLarge: new EtcdError(status.RESOURCE_EXHAUSTED, 'the response exceeds 4 GiB: set a limit'),
+  stalled: new EtcdError(status.RESOURCE_EXHAUSTED, 'the client stopped reading the response'),
   canceled: error(CANCELLED, 'request canceled'),
 })
 

@@ -30,7 +30,13 @@ export interface Pending<Result> {
 
 /** A read of keys, a range, leases or users. */
 export interface PendingRead extends Pending<ReadAnswer> {
-  readonly body: ReadRequest
+  readonly body: LocalRead
+}
+
+/** A read with what only this node gets to know of it. */
+export interface LocalRead extends ReadRequest {
+  /** Asks for a smaller page of a range than the largest answer, in bytes. */
+  readonly pageBytes?: number
 }
 
 /** The session of the entries that a leader proposes on its own account. No client has it. */

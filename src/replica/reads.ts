@@ -256,8 +256,10 @@ export class WaitingReads {
     if (leases !== undefined) return this.#parts.leases.answer(request, leases)
     const incomplete = copyRefusal(machine.mirroring)
     if (incomplete !== undefined) return request.fail(incomplete)
-    if (range !== undefined)
-      return this.#long.begin(machine.readRange(range, revision, maxAnswerBytes), request)
+    if (range !== undefined) {
+      const pageBytes = Math.min(body.pageBytes ?? Infinity, maxAnswerBytes)
+      return this.#long.begin(machine.readRange(range, revision, pageBytes), request)
+    }
     if (revision !== 0) return this.#long.begin(machine.readAt(keys, revision, maxAnswerBytes), request)
     const entries = presentOfAll(machine, keys, maxAnswerBytes)
     if (entries === undefined) request.fail(invalid(answerTooLarge(maxAnswerBytes)))

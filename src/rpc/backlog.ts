@@ -1,12 +1,17 @@
+import { type Clock, systemClock } from '../clock.ts'
+
 /** The reads of a client are refused while more than this waits for it, in bytes. */
 const CONGESTED_BYTES = 16 * 1024 * 1024
 
-/** A client is disconnected if more than this waits for it, in bytes. */
+/** A client is disconnected if more than this waits for it, in bytes, unless it is reading. */
 const FULL_BYTES = 64 * 1024 * 1024
 
-/** The same limits for all clients of a node together, in bytes. */
-const NODE_CONGESTED_BYTES = 16 * CONGESTED_BYTES
-const NODE_FULL_BYTES = 8 * FULL_BYTES
+/** A client is reading if it has taken this many bytes within this many milliseconds. */
+const PROGRESS_BYTES = 256 * 1024
+const PROGRESS_MS = 10_000
+
+/** The bytes by which clients that are reading may exceed the limit at which a node disconnects the others. */
+const READERS_BYTES = 128 * 1024 * 1024
 
 /** The limits for the whole node do not concern clients with less than this waiting, in bytes. */
 const MODEST_BYTES = 1024 * 1024
@@ -18,6 +23,14 @@ const RELIEVED_BYTES = CONGESTED_BYTES / 2
 export class NodeBacklog {
   /** In bytes, including the memory around the answers. */
   bytes = 0
+  /** Beyond this, clients with much waiting have their reads refused. Beyond twice as much, those that do not read are disconnected. */
+  readonly limit: number
+  readonly clock: Pick<Clock, 'now'>
+
+  constructor(limit = 256 * 1024 * 1024, clock: Pick<Clock, 'now'> = systemClock()) {
+    this.limit = limit
+    this.clock = clock
+  }
 }
 
 /**
@@ -29,6 +42,9 @@ export class Backlog {
   /** Streams to tell when the client has read much of what waited for it. */
   readonly streams = new Set<{ relieved(): void }>()
   #bytes = 0
+  /** The bytes that the client has taken since it last made progress, and the time of that. */
+  #taken = 0
+  #progressAt = -Infinity
 
   constructor(node: NodeBacklog) {
     this.#node = node
@@ -36,14 +52,16 @@ export class Backlog {
 
   /** True if reads should be refused. */
   get isCongested(): boolean {
-    const isNodeCongested = this.#bytes > MODEST_BYTES && this.#node.bytes > NODE_CONGESTED_BYTES
+    const isNodeCongested = this.#bytes > MODEST_BYTES && this.#node.bytes > this.#node.limit
     return this.#bytes > CONGESTED_BYTES || isNodeCongested
   }
 
   /** True if nothing more may be added. */
   get isFull(): boolean {
-    const isNodeFull = this.#bytes > MODEST_BYTES && this.#node.bytes > NODE_FULL_BYTES
-    return this.#bytes > FULL_BYTES || isNodeFull
+    if (this.#bytes <= MODEST_BYTES) return false
+    const { bytes, clock, limit } = this.#node
+    if (this.#bytes <= FULL_BYTES && bytes <= 2 * limit) return false
+    return clock.now() - this.#progressAt > PROGRESS_MS || bytes > 2 * limit + READERS_BYTES
   }
 
   /** Adds to the size. @param bytes negative if they are no longer waiting */
@@ -51,6 +69,10 @@ export class Backlog {
     const before = this.#bytes
     this.#bytes += bytes
     this.#node.bytes += bytes
+    if (bytes < 0 && (this.#taken -= bytes) >= PROGRESS_BYTES) {
+      this.#taken = 0
+      this.#progressAt = this.#node.clock.now()
+    }
     const fellTo = (level: number): boolean => before > level && this.#bytes <= level
     if (fellTo(RELIEVED_BYTES) || fellTo(MODEST_BYTES)) for (const stream of this.streams) stream.relieved()
   }

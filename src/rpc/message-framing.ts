@@ -24,6 +24,12 @@ export function whole(message: Outgoing): Uint8Array {
 export class MessageWriter {
   readonly #prefix = Buffer.alloc(PREFIX_BYTES)
 
+  /** Announces a message whose bytes the caller sends itself. */
+  begin(stream: Http2Stream, length: number): void {
+    this.#prefix.writeUInt32BE(length, 1)
+    stream.data(this.#prefix, NO_BYTES)
+  }
+
   /** @param message must not change afterwards */
   write(stream: Http2Stream, message: Outgoing): void {
     if (!isInParts(message)) {

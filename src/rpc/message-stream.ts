@@ -85,6 +85,8 @@ export interface Caller {
   readonly deadline?: number
   /** True if the client wants to hear soon if there is no leader, as clients of etcd do. */
   readonly needsLeader?: boolean
+  /** True if nobody waits for the response any more, so that a read can stop. Default: not known. */
+  readonly cancelled?: boolean
   /** Calls `run` if the client cancels the call, disconnects, or reaches its deadline. */
   whenCancelled?(run: () => void): void
 }

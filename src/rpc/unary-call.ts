@@ -7,7 +7,7 @@ import type { Caller } from './message-stream.ts'
 import { MessageReader, type MessageTaker, type MessageWriter, type Outgoing } from './message-framing.ts'
 import { status } from './status.ts'
 import { startTimer } from './timeouts.ts'
-import { ANSWER_HEADERS, OK_TRAILERS, onlyTrailers, type CallStatus } from './trailers.ts'
+import { ANSWER_HEADERS, OK_TRAILERS, onlyTrailers, trailers, type CallStatus } from './trailers.ts'
 import { refusalFor } from '../wire/error-detail.ts'
 import type { TraceContext } from '../wire/trace-context.ts'
 
@@ -25,9 +25,21 @@ export interface UnaryCall extends Caller {
   readonly congested: boolean
   /** @param trailers additional trailers, encoded with the status; default: none */
   answer(response: Outgoing, trailers?: Buffer): void
+  /** Begins a response of `length` bytes that is written as the client reads it. The call can still fail or be canceled. */
+  answerInSlices?(length: number): ResponseBody
   fail(why: CallStatus): void
   whenCancelled(run: () => void): void
 }
+
+/** The message of a response that has begun. */
+export interface ResponseBody {
+  /** Returns a promise if the next write has to wait. It never settles if the call ends first. */
+  write(bytes: Bytes): Promise<void> | undefined
+  end(): void
+}
+
+/** A write to a `ResponseBody` waits while more than this is unsent, in bytes. */
+const ENOUGH_BYTES = 256 * 1024
 
 /** Handles the calls of one method. */
 export type UnaryHandler = (call: UnaryCall) => void
@@ -60,6 +72,7 @@ export interface UnaryContext {
 export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
   readonly deadline: number
   request: Bytes = NO_BYTES
+  cancelled = false
   readonly #stream: Http2Stream
   readonly #context: UnaryContext
   readonly #reader: MessageReader
@@ -67,6 +80,8 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
   #messages = 0
   #isCompressed = false
   #isOver = false
+  #hasBegun = false
+  #resume: (() => void) | undefined
   #cancelled: (() => void) | undefined
 
   constructor(stream: Http2Stream, context: UnaryContext) {
@@ -129,8 +144,32 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
     stream.headers(trailers, true)
   }
 
+  answerInSlices(length: number): ResponseBody {
+    const stream = this.#stream
+    if (!this.#isOver) {
+      this.#hasBegun = true
+      stream.headers(ANSWER_HEADERS, false)
+      this.#context.writer.begin(stream, length)
+    }
+    return {
+      write: (bytes) => {
+        if (!this.#isOver) stream.data(NO_BYTES, bytes)
+        if (stream.unsentBytes <= ENOUGH_BYTES) return undefined
+        return new Promise((resolve) => (this.#resume = resolve))
+      },
+      end: () => {
+        if (this.#finish()) stream.headers(OK_TRAILERS, true)
+      },
+    }
+  }
+
   fail(why: CallStatus): void {
-    if (this.#finish()) this.#stream.headers(onlyTrailers(why), true)
+    if (!this.#finish()) return
+    if (!this.#hasBegun) this.#stream.headers(onlyTrailers(why), true)
+    // Trailers would wait behind the data that the client does not read.
+    else if (why.code === status.RESOURCE_EXHAUSTED) this.#stream.reset(ErrorCode.EnhanceYourCalm)
+    else if (why.code === status.DEADLINE_EXCEEDED) this.#stream.reset(ErrorCode.Cancel)
+    else this.#stream.headers(trailers(why), true)
   }
 
   whenCancelled(run: () => void): void {
@@ -140,6 +179,12 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
   // ---- events of the stream ----
 
   headers(): void {}
+
+  left(): void {
+    if (this.#stream.unsentBytes > ENOUGH_BYTES) return
+    this.#resume?.()
+    this.#resume = undefined
+  }
 
   data(bytes: Buffer, from: number, to: number): void {
     this.#reader.read(bytes, from, to)
@@ -177,6 +222,7 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
   closed(): void {
     const cancelled = this.#cancelled
     if (!this.#isOver) {
+      this.cancelled = true
       this.#over()
       cancelled?.()
     }
@@ -200,6 +246,7 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
 
   #expire(): void {
     const cancelled = this.#cancelled
+    this.cancelled = true
     this.fail({ code: status.DEADLINE_EXCEEDED, details: 'Deadline exceeded' })
     cancelled?.()
   }

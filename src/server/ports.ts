@@ -67,7 +67,7 @@ export async function openClientPort(config: NodeConfig, logger: Logger, peers: 
     logger.info(what, 'fewer clients can connect than --max-connections allows')
   }
   const connections = new OpenConnections(rules, { clock, logger })
-  const backlog = new NodeBacklog()
+  const backlog = new NodeBacklog(config.responseBytes, clock)
   const pages = newPageServer()
   const turns = new Turns(clock)
   const server = new Server({

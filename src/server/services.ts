@@ -18,6 +18,7 @@ import { membersAtLeader } from '../services/members-service.ts'
 import { operatorMethod } from '../services/operator-method.ts'
 import type { RequestObserver } from '../services/observer.ts'
 import type { PeerChannels } from '../services/peer-channels.ts'
+import type { NodeBacklog } from '../rpc/backlog.ts'
 import { Router } from '../services/router.ts'
 import { tokenHandler } from '../services/token-service.ts'
 import { unaryHandlers } from '../services/unary-service.ts'
@@ -52,6 +53,7 @@ export interface ServicesParts extends Pick<ConsoleParts, 'recorder' | 'controlN
   readonly logger: Logger
   /** The address at which clients reach this node. */
   readonly clientAddress: string
+  readonly backlog: NodeBacklog
   /** The two ports. */
   readonly clients: Server
   readonly peers: Server
@@ -130,6 +132,7 @@ export function addServices(parts: ServicesParts): {
     clock,
     maxRequestBytes: config.maxEtcdRequestBytes ?? config.maxValueBytes,
     maxTxnOps: config.maxTxnOps,
+    backlog: parts.backlog,
     async writeSnapshot(leastRevision, signal) {
       const { EtcdSnapshotWriter } = await import('../storage/etcd-snapshot/writer.ts')
       // A snapshot fails well before writes would be refused.

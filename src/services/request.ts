@@ -100,7 +100,7 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
   }
 
   get congested(): boolean {
-    return this.responder.congested === true
+    return this.responder.congested === true || this.caller.cancelled === true
   }
 
   get needsCommitNews(): boolean {

@@ -118,7 +118,7 @@ export class Router implements Completion {
   #waitsForLeader({ caller, method, responder, startedAt }: Request, error: ErrorDetail): boolean {
     const { leaderWaitMs = 0 } = responder
     if (leaderWaitMs === 0 || !isForLackOfLeader(error, method.kind === 'read')) return false
-    const isOverdue = caller.deadline !== undefined && caller.deadline <= Date.now()
+    const isOverdue = caller.cancelled === true || (caller.deadline ?? Infinity) <= Date.now()
     return !isOverdue && this.#parts.clock.now() < startedAt + leaderWaitMs
   }
 }

@@ -108,6 +108,27 @@ describe('reads of the past', () => {
     for (const { answers } of waiting) assert.deepEqual(answers, [STOPPING])
   })
 
+  it('take turns by connection, and are not refused for those of another', async () => {
+    const { clock, reads } = queue()
+    const flood = Array.from({ length: 1001 }, () => Object.assign(new Call(), { connection: 1 }))
+    for (const call of flood) reads.begin(new SlowRead(5), call)
+    let before = -1
+    const other = Object.assign(new Call(), { connection: 2 })
+    other.succeed = () => void (before = flood.filter(({ answers }) => answers[0] === 7).length)
+    reads.begin(new SlowRead(5), other)
+    await clock.settle()
+    assert.equal(before, 0)
+  })
+
+  it('stop when their client has gone', async () => {
+    const { clock, failures, reads } = queue()
+    const call = Object.assign(new Call(), { congested: false })
+    reads.begin(new SlowRead(2, new Error('it was read to its end')), call)
+    call.congested = true
+    await clock.settle()
+    assert.deepEqual([failures, call.answers.length], [[], 1])
+  })
+
   it('end the node where history cannot be read, and are answered when it stops', async () => {
     const { clock, failures, reads } = queue()
     const error = new Error('damaged')

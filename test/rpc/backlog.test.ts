@@ -23,6 +23,17 @@ describe('answers that nobody reads', () => {
     assert.deepEqual([client.isCongested, client.isFull], [false, false])
   })
 
+  it('do not cost a client its connection while it makes progress', () => {
+    let now = 0
+    const client = new Backlog(new NodeBacklog(256 * MiB, { now: () => now }))
+    client.add(100 * MiB)
+    client.add(-MiB)
+    assert.equal(client.isFull, false)
+    now = 11_000
+    client.add(-1000)
+    assert.equal(client.isFull, true)
+  })
+
   it('are told of when much of them has left, and not each time', () => {
     const client = new Backlog(new NodeBacklog())
     const left: number[] = []

@@ -3,6 +3,7 @@ import type { KeyEntry } from '../../wire/types.ts'
 import { NO_BYTES } from '../../wire/protobuf.ts'
 import { errors } from '../errors.ts'
 import type { EtcdRange, RangeRequest } from '../messages.ts'
+import type { Part } from '../read-job.ts'
 
 /** The numbers of `SortOrder` and `SortTarget`. */
 const NONE = 0
@@ -34,6 +35,20 @@ export interface RangePlan {
   /** The most entries of the answer; 0: all. */
   readonly limit: number
   readonly keysOnly: boolean
+  readonly isDescending: boolean
+}
+
+/** The entries of a RangeResponse, encoded, and what its other fields say. */
+export interface RangeParts {
+  readonly revision: number
+  readonly parts: readonly Part[]
+  readonly more: boolean
+  readonly count: number
+}
+
+/** True if the store was asked for the number of keys. Otherwise all of them are in the answer. */
+export function isCounted({ query }: RangePlan): boolean {
+  return query.total || query.countOnly
 }
 
 /** The answer to a read of a range, or of a part of it. */
@@ -87,6 +102,7 @@ export function planOf(request: RangeRequest): RangePlan {
     sort: compare && (order === DESCEND ? (a, b) => compare(b, a) : compare),
     limit,
     keysOnly,
+    isDescending: order === DESCEND,
   }
 }
 

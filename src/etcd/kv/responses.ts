@@ -4,8 +4,7 @@ import type { StepAnswer } from '../../wire/transaction.ts'
 import type { KeyEntry } from '../../wire/types.ts'
 import { type RangeRequest, type RequestOp, type TxnRequest, writeKeyValue } from '../messages.ts'
 import type { EtcdNode } from '../node.ts'
-import { isCounted } from './range.ts'
-import { arranged, planOf } from './ranges.ts'
+import { arranged, isCounted, planOf } from './ranges.ts'
 
 /** The entries that a step of a transaction has read. */
 export interface FoundRange {

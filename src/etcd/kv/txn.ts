@@ -60,7 +60,8 @@ function deletionOf(request: DeleteRangeRequest): Step {
   return { type: 'delete', from, to, previous: request.prev_kv }
 }
 
-function conditionOf(compare: Compare): Condition {
+/** Translates a comparison. Throws EtcdError. */
+export function conditionOf(compare: Compare): Condition {
   if (compare.key.length === 0) throw errors.emptyKey
   const { from, to } = keyRangeOf(compare)
   const subject = TARGETS[compare.target] ?? 'version'

@@ -1,0 +1,143 @@
+import { holdsForEntry, oneDecides } from '../../kv/transactions.ts'
+import { Writer } from '../../wire/protobuf.ts'
+import { type KeyRange, WHOLE_RANGE } from '../../wire/range.ts'
+import { MAX_REQUEST_ITEMS } from '../../wire/reads.ts'
+import { MOST_LEVELS } from '../../wire/operations.ts'
+import type { Condition } from '../../wire/types.ts'
+import { errors } from '../errors.ts'
+import type { RequestOp, TxnRequest } from '../messages.ts'
+import { lengthOf, type Part, type ReadJob, SMALL_BYTES } from '../read-job.ts'
+import { cursorAt, decoded, DECODED_PAGE_BYTES, readPages } from './pages.ts'
+import { checkRevision, rangeParts } from './range.ts'
+import { keyRangeOf, planOf, uint } from './ranges.ts'
+import { conditionOf } from './txn.ts'
+
+/** This many ranges are confirmed together. They share one round of heartbeats. */
+const BATCH = 32
+
+/** What an empty transaction reads to learn the revision. */
+const ANY_KEY: KeyRange = Object.freeze({ from: Buffer.of(0), to: Buffer.of(0, 0) })
+
+/** True if neither branch of a transaction can write. False if it is beyond the store's limits, so that the store refuses it. */
+export function onlyReads(request: TxnRequest): boolean {
+  let items = 0
+  const reads = ({ compare, success, failure }: TxnRequest, level: number): boolean => {
+    const isRead = ({ request_range: range, request_txn: nested }: RequestOp): boolean =>
+      nested ? reads(nested, level + 1) : Boolean(range)
+    items += compare.length + success.length + failure.length
+    return (
+      level <= MOST_LEVELS && items <= MAX_REQUEST_ITEMS && success.every(isRead) && failure.every(isRead)
+    )
+  }
+  return reads(request, 1)
+}
+
+/** The keys that a transaction may look at, in its conditions and in both branches. */
+export function rangesOf(request: TxnRequest): KeyRange[] {
+  return withNested(request)
+    .flatMap((each) => [...each.compare, ...readsOf(each)])
+    .map(keyRangeOf)
+}
+
+function withNested(request: TxnRequest): TxnRequest[] {
+  const ops = [...request.success, ...request.failure]
+  return [request, ...ops.flatMap(({ request_txn: nested }) => (nested ? withNested(nested) : []))]
+}
+
+function readsOf({ success, failure }: TxnRequest) {
+  return [...success, ...failure].flatMap(({ request_range: range }) => range ?? [])
+}
+
+/** Runs a transaction that only reads, at one revision and without the log. Resolves to the parts of a TxnResponse. */
+export async function readTxn(job: ReadJob, request: TxnRequest): Promise<Part[]> {
+  const revision = await confirmedRevision(job, request)
+  const parts = await branchParts(job, request, revision)
+  const header = new Writer(64)
+  job.node.writeHeader(header, revision)
+  return [header.finish(), ...parts]
+}
+
+/**
+ * Asks the store about every range, also those of the branch that will not be taken. That checks the permission for each, and
+ * waits for the fast writes in each, so that the newest revision of the answers is current for all of them.
+ */
+async function confirmedRevision(job: ReadJob, request: TxnRequest): Promise<number> {
+  const reads = withNested(request).flatMap(readsOf)
+  const isStale = reads.length > 0 && reads.every(({ serializable }) => serializable) && job.node.isCurrent
+  const ranges = rangesOf(request)
+  if (ranges.length === 0) ranges.push(ANY_KEY)
+  let revision = 0
+  for (let at = 0; at < ranges.length; at += BATCH) {
+    const counts = ranges
+      .slice(at, at + BATCH)
+      .map(({ from, to }) => job.read({ ...WHOLE_RANGE, from, to, countOnly: true }, 0, isStale, SMALL_BYTES))
+    for (const answer of await Promise.all(counts)) revision = Math.max(revision, answer.revision)
+  }
+  return revision
+}
+
+/** The fields of a TxnResponse after its header. */
+async function branchParts(job: ReadJob, request: TxnRequest, revision: number): Promise<Part[]> {
+  let succeeded = true
+  for (const compare of request.compare) succeeded &&= await holds(job, conditionOf(compare), revision)
+  const outcome = new Writer(8)
+  outcome.optionalBool(2, succeeded)
+  const steps: Part[][] = []
+  for (const op of succeeded ? request.success : request.failure)
+    steps.push(asField(3, await stepParts(job, op, revision)))
+  return [outcome.finish(), ...steps.flat()]
+}
+
+/** The fields of a ResponseOp. */
+async function stepParts(job: ReadJob, op: RequestOp, revision: number): Promise<Part[]> {
+  const fields = new Writer(32)
+  const header = fields.begin(1)
+  // As in etcd, the header of a nested transaction is empty.
+  if (!op.request_txn) fields.optionalUint(3, revision)
+  fields.end(header)
+  if (op.request_txn)
+    return asField(4, [fields.finish(), ...(await branchParts(job, op.request_txn, revision))])
+  const range = op.request_range!
+  const plan = planOf(range)
+  const past = uint(range.revision)
+  if (past > revision) throw errors.futureRevision
+  await checkRevision(job.node, range, job.caller)
+  const { parts, more, count } = await rangeParts(
+    job,
+    range,
+    plan,
+    cursorAt(job, plan.query, past || revision),
+  )
+  fields.optionalBool(3, more)
+  fields.optionalUint(4, count)
+  return asField(1, [...parts, fields.finish()])
+}
+
+/** True if a condition holds for all keys of its range or, if there is none, for a key that does not exist. */
+async function holds(job: ReadJob, condition: Condition, revision: number): Promise<boolean> {
+  const { from, to, subject } = condition
+  const query = {
+    ...WHOLE_RANGE,
+    from,
+    to,
+    keysOnly: subject !== 'value',
+    limit: oneDecides(condition) ? 1 : 0,
+  }
+  let isEmpty = true
+  for await (const { entries } of readPages(
+    job,
+    cursorAt(job, query, revision),
+    decoded,
+    DECODED_PAGE_BYTES,
+  )) {
+    if (!entries.every((entry) => holdsForEntry(condition, entry))) return false
+    isEmpty &&= entries.length === 0
+  }
+  return !isEmpty || holdsForEntry(condition, undefined)
+}
+
+function asField(field: number, parts: readonly Part[]): Part[] {
+  const head = new Writer(16)
+  head.head(field, lengthOf(parts))
+  return [head.finish(), ...parts]
+}

@@ -1,0 +1,235 @@
+import type { Caller } from '../rpc/message-stream.ts'
+import type { BudgetUser } from '../rpc/response-budget.ts'
+import type { UnaryCall } from '../rpc/unary-call.ts'
+import type { RangeQuery } from '../wire/range.ts'
+import type { ReadAnswer } from '../wire/reads.ts'
+import { type EtcdError, errors } from './errors.ts'
+import type { EtcdNode } from './node.ts'
+
+/** A response up to this size needs no admission to the budget, and is sent in one piece. */
+export const SMALL_BYTES = 128 * 1024
+
+/** A large response is handed to its stream in slices of this size. */
+const SLICE_BYTES = 256 * 1024
+
+/** gRPC has four bytes for the length of a message. */
+const MAX_MESSAGE_BYTES = 2 ** 32 - 1
+
+/** A job lets other work run after this long, in milliseconds. */
+const TURN_MS = 1
+
+/** A job starts over this often if a compaction overtakes the revision that it has chosen. */
+const MAX_RESTARTS = 3
+
+/** Bytes of a response that are only produced when the client is ready for them. */
+export interface Deferred {
+  readonly length: number
+  produce(): AsyncIterable<Uint8Array> | Iterable<Uint8Array>
+}
+
+/** A piece of an encoded response. */
+export type Part = Uint8Array | Deferred
+
+/** The size of the parts in bytes. */
+export function lengthOf(parts: readonly Part[]): number {
+  return parts.reduce((sum, { length }) => sum + length, 0)
+}
+
+/** Produces the bytes of the parts, and empties the array so that they can be collected once they are sent. */
+export async function* drain(parts: Part[]): AsyncGenerator<Uint8Array> {
+  for (parts.reverse(); parts.length > 0;) {
+    const part = parts.pop()!
+    if (part instanceof Uint8Array) yield part
+    else yield* part.produce()
+  }
+}
+
+/** A response that is built by a job, and sent at the pace of its client. */
+export class PacedResponse {
+  readonly build: (job: ReadJob) => Promise<Part[]>
+  readonly #node: EtcdNode
+
+  constructor(node: EtcdNode, build: (job: ReadJob) => Promise<Part[]>) {
+    this.#node = node
+    this.build = build
+  }
+
+  /** Rejects with EtcdError, possibly after a part of the response was sent. */
+  send(call: UnaryCall): Promise<void> {
+    return ReadJob.run(this.#node, call, async (job) => {
+      const parts = await job.restarting(this.build)
+      const length = lengthOf(parts)
+      if (length > MAX_MESSAGE_BYTES) throw errors.responseTooLarge
+      if (length > SMALL_BYTES && job.isLarge && call.answerInSlices !== undefined) {
+        const body = call.answerInSlices(length)
+        for await (const bytes of drain(parts))
+          for (let at = 0; at < bytes.length; at += SLICE_BYTES) {
+            await job.awaitClient(body.write(bytes.subarray(at, at + SLICE_BYTES)))
+            await job.pause()
+          }
+        return body.end()
+      }
+      if (parts.every((part) => part instanceof Uint8Array)) return call.answer(parts)
+      if (job.isLarge) await job.keep(lengthOf(parts.filter((part) => !(part instanceof Uint8Array))))
+      const whole: Uint8Array[] = []
+      for await (const bytes of drain(parts)) {
+        whole.push(bytes)
+        await job.pause()
+      }
+      call.answer(whole)
+    })
+  }
+}
+
+/**
+ * The work for one read of etcd's API, which may take many pages. It yields to other work, stops when its caller is gone, and
+ * counts against the node's response budget once it has turned out to be large. Its methods reject with EtcdError.
+ */
+export class ReadJob implements BudgetUser {
+  readonly node: EtcdNode
+  readonly connection: unknown
+  /** The caller as the store sees it. A call has only one listener for its cancellation, and the store needs one too. */
+  readonly caller: Caller & { cancelled: boolean }
+  /** True once it is admitted to the budget. */
+  isLarge = false
+  /** The size of the pages that it has read. */
+  readBytes = 0
+  #stopped: EtcdError | undefined
+  #interrupt: ((error: EtcdError) => void) | undefined
+  #cancelRead: (() => void) | undefined
+  #turnBegan: number
+  /** True if a revision was compacted that the job had chosen itself. */
+  #isOvertaken = false
+  /** The newest revision that a read of the present has shown. */
+  #chosen = 0
+
+  private constructor(node: EtcdNode, caller: Caller) {
+    this.node = node
+    this.connection = caller.connection
+    this.#turnBegan = node.clock.now()
+    this.caller = {
+      peerName: caller.peerName,
+      authorization: caller.authorization,
+      trace: caller.trace,
+      connection: caller.connection,
+      deadline: caller.deadline ?? Infinity,
+      needsLeader: caller.needsLeader ?? false,
+      cancelled: false,
+      whenCancelled: (run) => void (this.#cancelRead = run),
+    }
+    if (caller.cancelled === true) this.#stop(errors.canceled)
+    else caller.whenCancelled?.(() => this.#stop(errors.canceled))
+  }
+
+  /** Runs `work` as a job, and then frees its part of the budget. */
+  static async run<Result>(
+    node: EtcdNode,
+    caller: Caller,
+    work: (job: ReadJob) => Promise<Result>,
+  ): Promise<Result> {
+    const job = new ReadJob(node, caller)
+    try {
+      return await work(job)
+    } finally {
+      node.budget.release(job)
+    }
+  }
+
+  /** Runs `build` again if a compaction overtakes it: a client that asked for the present does not expect that error. */
+  async restarting<Result>(build: (job: ReadJob) => Promise<Result>): Promise<Result> {
+    for (let restarts = 0; ; restarts++) {
+      try {
+        return await build(this)
+      } catch (error) {
+        if (!this.#isOvertaken || restarts === MAX_RESTARTS) throw error
+        this.node.budget.release(this)
+        this.#isOvertaken = this.isLarge = false
+        this.readBytes = 0
+      }
+    }
+  }
+
+  /** Reads a page of about `pageBytes` at most. @param revision 0 for the present */
+  async read(range: RangeQuery, revision: number, isStale: boolean, pageBytes: number): Promise<ReadAnswer> {
+    await this.pause()
+    const consistency = isStale ? 'stale' : 'linearizable'
+    try {
+      const answer = await this.node.store.read(
+        { keys: [], range, consistency, revision, pageBytes },
+        this.caller,
+      )
+      if (revision === 0) this.#chosen = Math.max(this.#chosen, answer.revision)
+      return answer
+    } catch (error) {
+      this.#isOvertaken = error === errors.compacted && revision === this.#chosen
+      throw this.#stopped ?? error
+    }
+  }
+
+  /** Lets other work run if this job has had its turn. */
+  async pause(): Promise<void> {
+    const { clock } = this.node
+    if (clock.now() - this.#turnBegan >= TURN_MS) {
+      await new Promise<void>((resolve) => clock.soon(resolve))
+      this.#turnBegan = clock.now()
+    }
+    if (this.#stopped !== undefined) throw this.#stopped
+  }
+
+  /** Returns true if the job is admitted to the budget without waiting. */
+  tryAdmit(): boolean {
+    if (this.#stopped !== undefined) throw this.#stopped
+    return (this.isLarge = this.node.budget.tryAdmit(this))
+  }
+
+  async admit(): Promise<void> {
+    if (this.tryAdmit()) return
+    await this.#wait((resolve, reject) => {
+      if (!this.node.budget.enqueue(this, resolve)) reject(errors.tooManyRequests)
+    })
+    this.isLarge = true
+  }
+
+  /** Returns true if the job may keep these bytes, which it could also read again. */
+  tryKeep(bytes: number): boolean {
+    if (this.#stopped !== undefined) throw this.#stopped
+    return !this.isLarge || this.node.budget.tryKeep(this, bytes)
+  }
+
+  /** Waits until the job may keep these bytes. */
+  async keep(bytes: number): Promise<void> {
+    if (this.isLarge && bytes > 0) await this.#wait((resolve) => this.node.budget.grow(this, bytes, resolve))
+  }
+
+  /** Waits for the client to read. @param room undefined if there is no need */
+  async awaitClient(room: Promise<void> | undefined): Promise<void> {
+    if (room === undefined) return
+    const timer = this.node.budget.awaitClient(this)
+    try {
+      await this.#wait((resolve, reject) => void room.then(resolve, reject))
+    } finally {
+      timer.cancel()
+      room.catch(() => {})
+    }
+  }
+
+  evict(): void {
+    this.#stop(errors.stalled)
+  }
+
+  #wait(begin: (resolve: () => void, reject: (error: unknown) => void) => void): Promise<void> {
+    return new Promise((resolve, reject) => {
+      if (this.#stopped !== undefined) return reject(this.#stopped)
+      this.#interrupt = reject
+      begin(resolve, reject)
+    })
+  }
+
+  #stop(why: EtcdError): void {
+    this.#stopped ??= why
+    this.caller.cancelled = true
+    this.node.budget.release(this)
+    this.#interrupt?.(why)
+    this.#cancelRead?.()
+  }
+}

@@ -1,0 +1,170 @@
+import type { Clock, Timer } from '../clock.ts'
+import type { NodeBacklog } from './backlog.ts'
+
+/** The memory that a large response needs to be produced at all: a page that is being read, and one that is being sent. */
+const WORKING_BYTES = 1024 * 1024
+
+/** More would not be faster, and would let one client take the whole budget. */
+const MAX_PER_CONNECTION = 4
+
+/** Once this many responses wait, a connection may only have a few more waiting. */
+const MAX_WAITING = 4096
+const MODEST_WAITING = 16
+
+/** A client that takes this long to read a slice of its response has stalled, in milliseconds. */
+export const STALL_MS = 10_000
+
+/** A response that uses the budget. */
+export interface BudgetUser {
+  readonly connection: unknown
+  /** Its client has stalled while others wait. It must end, and call `release`. */
+  evict(): void
+}
+
+interface Account {
+  active: number
+  readonly waiting: Map<BudgetUser, () => void>
+}
+
+/**
+ * The memory for a node's large responses. Half of it admits responses, which can then be produced page by page whatever their
+ * size. The other half is for what they keep beyond that. One response at a time may exceed it, so that responses that
+ * need all of their data at once cannot deadlock.
+ */
+export class ResponseBudget {
+  readonly #clock: Clock
+  readonly #backlog: NodeBacklog
+  readonly #maxActive: number
+  readonly #maxKept: number
+  /** By connection, in the order of their turns. */
+  readonly #accounts = new Map<unknown, Account>()
+  /** The admitted responses, and the bytes that each keeps. */
+  readonly #active = new Map<BudgetUser, number>()
+  readonly #growing = new Map<BudgetUser, { readonly bytes: number; readonly resume: () => void }>()
+  readonly #stalled = new Set<BudgetUser>()
+  #overdrawn: BudgetUser | undefined
+  #kept = 0
+  #waiting = 0
+
+  /** @param backlog has the size of the budget, and the unsent responses of all APIs, which count against it */
+  constructor(clock: Clock, backlog: NodeBacklog) {
+    this.#clock = clock
+    this.#backlog = backlog
+    this.#maxKept = backlog.limit / 2
+    this.#maxActive = Math.max(1, Math.floor(this.#maxKept / WORKING_BYTES))
+  }
+
+  /** Admits a response if it need not wait. */
+  tryAdmit(user: BudgetUser): boolean {
+    if (this.#active.has(user)) return true
+    const active = this.#accounts.get(user.connection)?.active ?? 0
+    if (this.#active.size >= this.#maxActive || active >= MAX_PER_CONNECTION) return false
+    this.#accountOf(user).active++
+    this.#active.set(user, 0)
+    return true
+  }
+
+  /** Queues a response that `tryAdmit` has refused. Returns false if too many wait. */
+  enqueue(user: BudgetUser, admitted: () => void): boolean {
+    const own = this.#accounts.get(user.connection)?.waiting.size ?? 0
+    if (this.#waiting >= MAX_WAITING && own >= MODEST_WAITING) return false
+    this.#accountOf(user).waiting.set(user, admitted)
+    this.#waiting++
+    this.#evictStalled()
+    return true
+  }
+
+  /** Reserves memory for an admitted response if there is room. */
+  tryKeep(user: BudgetUser, bytes: number): boolean {
+    const kept = this.#kept + bytes
+    const total = kept + this.#active.size * WORKING_BYTES + this.#backlog.bytes
+    if (kept > this.#maxKept || total > this.#backlog.limit) return false
+    this.#keep(user, bytes)
+    return true
+  }
+
+  /** Reserves memory that an admitted response cannot do without. Calls `resume` when it has it, possibly before returning. */
+  grow(user: BudgetUser, bytes: number, resume: () => void): void {
+    if (this.#tryGrow(user, bytes)) return resume()
+    this.#growing.set(user, { bytes, resume })
+    this.#evictStalled()
+  }
+
+  /** The response waits for its client until the timer is canceled. */
+  awaitClient(user: BudgetUser): Timer {
+    const timer = this.#clock.after(STALL_MS, () => {
+      if (this.#active.has(user)) this.#stalled.add(user)
+      this.#evictStalled()
+    })
+    return {
+      cancel: () => {
+        timer.cancel()
+        this.#stalled.delete(user)
+      },
+    }
+  }
+
+  /** Frees all that a response has, or takes it out of the queue. */
+  release(user: BudgetUser): void {
+    const account = this.#accounts.get(user.connection)
+    if (account === undefined) return
+    const kept = this.#active.get(user)
+    if (account.waiting.delete(user)) this.#waiting--
+    if (kept !== undefined) {
+      account.active--
+      this.#active.delete(user)
+      this.#growing.delete(user)
+      this.#stalled.delete(user)
+      if (this.#overdrawn === user) this.#overdrawn = undefined
+      this.#kept -= kept
+    }
+    this.#accounts.delete(user.connection)
+    // The connection goes behind the others.
+    if (account.active + account.waiting.size > 0) this.#accounts.set(user.connection, account)
+    if (kept !== undefined) this.#resumeWaiting()
+  }
+
+  #resumeWaiting(): void {
+    for (const [user, { bytes, resume }] of this.#growing) {
+      if (!this.#tryGrow(user, bytes)) continue
+      this.#growing.delete(user)
+      resume()
+    }
+    for (const [connection, account] of this.#accounts) {
+      const [next] = account.waiting
+      if (next === undefined || !this.tryAdmit(next[0])) continue
+      account.waiting.delete(next[0])
+      this.#waiting--
+      this.#accounts.delete(connection)
+      this.#accounts.set(connection, account)
+      return next[1]()
+    }
+  }
+
+  #evictStalled(): void {
+    for (const user of this.#stalled) {
+      const blocksOwn = this.#accounts.get(user.connection)!.waiting.size > 0
+      const blocksOthers =
+        this.#growing.size > 0 || (this.#waiting > 0 && this.#active.size >= this.#maxActive)
+      if (blocksOwn || blocksOthers) user.evict()
+    }
+  }
+
+  #tryGrow(user: BudgetUser, bytes: number): boolean {
+    if (this.tryKeep(user, bytes)) return true
+    if ((this.#overdrawn ??= user) !== user) return false
+    this.#keep(user, bytes)
+    return true
+  }
+
+  #keep(user: BudgetUser, bytes: number): void {
+    this.#active.set(user, this.#active.get(user)! + bytes)
+    this.#kept += bytes
+  }
+
+  #accountOf({ connection }: BudgetUser): Account {
+    let account = this.#accounts.get(connection)
+    if (account === undefined) this.#accounts.set(connection, (account = { active: 0, waiting: new Map() }))
+    return account
+  }
+}
