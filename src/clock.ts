@@ -113,3 +113,9 @@ export class Stopwatch {
     this.#began = undefined
   }
 }
+
+/**
+ * The most by which the clock of one node may be faster than that of another, as a part of the faster one's speed. Ordinary
+ * clocks differ by less than a thousandth of that. Lease reads rely on it, and so do the holders of leases on keys.
+ */
+export const CLOCK_DRIFT = 0.1

@@ -1,5 +1,5 @@
 import { InvalidArgumentError } from '../errors.ts'
-import type { LeaseQuery, LeaseStatus } from '../wire/leases.ts'
+import { type LeasePage, leasePages, type LeaseQuery, type LeaseStatus } from '../wire/leases.ts'
 import { MAX_REQUEST_ITEMS } from '../wire/reads.ts'
 import { type CallOptions, checkOptions, checkTimeout, leaseOf, signalOf } from './arguments.ts'
 import { promiseOf } from './promise.ts'
@@ -31,7 +31,7 @@ const LEASES_OPTIONS = new Set<string>([
 ] satisfies (keyof LeasesOptions)[])
 
 /**
- * Looks up leases without renewing them.
+ * Looks up leases without renewing them. A list of all is read in pages, and the timeout applies to each.
  * @internal
  */
 export function findLeases(
@@ -51,9 +51,20 @@ export function findLeases(
       leftMs,
       ...(query.keys && { keys: keys.map((key) => new Uint8Array(key)) }),
     })
+    const signal = signalOf(given)
     const complete = (found: readonly LeaseStatus[]): void =>
       resolve(found.map(infoOf).filter(({ ttlMs }) => ttlMs > 0))
-    requests.askLeases(query, timeoutMs, complete, reject, signalOf(given))
+    if (given.ids !== undefined) return requests.askLeases(query, timeoutMs, complete, reject, signal)
+    const request = (page: LeaseQuery): Promise<LeasePage> =>
+      new Promise((done, failed) =>
+        requests.askLeases(page, timeoutMs, (leases, more) => done({ leases, more }), failed, signal),
+      )
+    const list = async (): Promise<LeaseInfo[]> => {
+      const all: LeaseInfo[] = []
+      for await (const page of leasePages(request)) for (const lease of page) all.push(infoOf(lease, 0))
+      return all
+    }
+    list().then(resolve, reject)
   })
 }
 

@@ -1,6 +1,6 @@
 import type { Clock, Timer } from '../clock.ts'
 import { AbortedError, type BalsaError, TimeoutError } from '../errors.ts'
-import type { LeaseStatus } from '../wire/leases.ts'
+import { type LeaseStatus, LONG_LEASE_MS } from '../wire/leases.ts'
 import { MAX_REQUEST_ITEMS } from '../wire/reads.ts'
 import { type CallOptions, checkCount } from './arguments.ts'
 import { promiseOf } from './promise.ts'
@@ -173,7 +173,12 @@ export class LeaseHolder {
         next = Math.min(next, sureUntil)
       } else next = Math.min(next, sureUntil, held.renewAt)
     }
-    for (let i = 0; i < due.length; i += MAX_REQUEST_ITEMS) this.#renew(due.slice(i, i + MAX_REQUEST_ITEMS))
+    // Short leases must not wait for the log with long ones.
+    for (const isLong of [false, true]) {
+      const group = due.filter(({ ttlMs }) => ttlMs >= LONG_LEASE_MS === isLong)
+      for (let i = 0; i < group.length; i += MAX_REQUEST_ITEMS)
+        this.#renew(group.slice(i, i + MAX_REQUEST_ITEMS))
+    }
     this.#wakeAt(next)
   }
 

@@ -1,7 +1,9 @@
+import { Level } from './feature-level.ts'
 import { prefixBytes, Prefix, damaged, readRecord, sealedRecord } from './layout.ts'
 import type { KvLimits } from './limits.ts'
 import { SetHash, ElementKind } from './set-hash.ts'
-import type { StateChange, StateReader, HeldLease } from './types.ts'
+import { SortedIds } from './sorted-ids.ts'
+import type { StateChange, StateReader, HeldLease, LeaseListener } from './types.ts'
 import { type ErrorDetail, invalid, refusal, refusalFor } from '../wire/error-detail.ts'
 import { bytesFieldSize, type Reader, Writer } from '../wire/protobuf.ts'
 import type { RecordedLease } from '../wire/revision-record.ts'
@@ -19,7 +21,12 @@ const SPREAD = 0x278dde6e5fd29f05n
 export interface LeasePut {
   readonly key: Uint8Array
   readonly lease?: bigint | undefined
+  /** It gets a lease of its own. */
+  readonly ttlMs?: number | undefined
 }
+
+/** What the store has of a lease. */
+type StoredLease = Pick<Lease, 'id' | 'ttlMs' | 'grantedBy' | 'isOwn' | 'renewedAtMs'>
 
 /**
  * All leases, and which key has which. When a lease ends is for the leader to say: here it lives until an entry of the log
@@ -30,13 +37,15 @@ export class Leases {
   touched: Set<bigint> | undefined
   /** See `leaseSalt`. */
   salt: bigint | undefined
+  listener: LeaseListener | undefined
   readonly #limits: KvLimits
   readonly #hash = new SetHash()
   readonly #leases = new Map<bigint, Lease>()
+  readonly #ids = new SortedIds()
   /** By cell. */
   readonly #keys = new Map<number, LeasedKey>()
-  /** Those that were granted or have gone since the last checkpoint was frozen. */
-  #dirty = new Map<bigint, Lease | undefined>()
+  /** Those that were changed since the last checkpoint was frozen. They are copies, because a checkpoint is encoded later. */
+  #dirty = new Map<bigint, StoredLease | undefined>()
   /** Leases that were granted with a key, and have lost it. */
   #emptied: Lease[] = []
 
@@ -76,22 +85,28 @@ export class Leases {
     return this.#leases.get(id)
   }
 
-  all(): Iterable<Lease> {
+  all(): IterableIterator<Lease> {
     return this.#leases.values()
+  }
+
+  *after(id: bigint): Iterable<Lease> {
+    for (const next of this.#ids.after(id)) yield this.#leases.get(next)!
+  }
+
+  isLong({ ttlMs }: HeldLease): boolean {
+    return ttlMs >= this.#limits.longLeaseMs
   }
 
   // ---- granted and gone ----
 
   /**
-   * Grants a lease, or says why not.
+   * Grants a lease, or says why not. Check the room for it first.
    *
    * @param id 0n: one that is derived from the entry's index
    * @param index that of the entry
    * @param isOwn it is for one key, and goes with it
    */
   grant(id: bigint, ttlMs: number, index: number, isOwn = false): Lease | ErrorDetail {
-    const full = this.roomRefusal(1)
-    if (full !== undefined) return full
     if (this.#leases.has(id)) return refusalFor('LEASE_EXISTS', `lease ${id} exists already`)
     if (ttlMs < 1) return invalid('a lease has a time to live of at least one millisecond')
     return this.#grantFrom(id === 0n ? this.#idOf(BigInt(index)) : id, ttlMs, index, isOwn)
@@ -116,9 +131,32 @@ export class Leases {
     return this.salt === undefined ? serial : BigInt.asUintN(62, (serial + this.salt) * SPREAD) || 1n
   }
 
-  /** The refusal of `count` more leases; undefined if there is room for them. */
-  roomRefusal(count: number): ErrorDetail | undefined {
+  /** The refusal of an explicit grant; undefined if there is room for it. */
+  grantRefusal(featureLevel: number): ErrorDetail | undefined {
+    const { maxLeases, reservedLeases } = this.#limits
+    return this.#refusalOfMore(1, maxLeases + (featureLevel >= Level.Identity ? reservedLeases : 0))
+  }
+
+  /** The refusal of the leases that puts with a TTL need; undefined if there is room for them. */
+  roomRefusal(
+    puts: readonly LeasePut[],
+    find: (key: Uint8Array) => number,
+    featureLevel: number,
+  ): ErrorDetail | undefined {
     const { maxLeases } = this.#limits
+    const expiring = puts.filter(({ ttlMs }) => ttlMs)
+    const full = this.#refusalOfMore(expiring.length, maxLeases)
+    if (full === undefined || featureLevel < Level.Identity) return full
+    const reused = new Set(puts.map(({ lease }) => lease))
+    const freesLease = ({ key }: LeasePut): boolean => {
+      const leased = this.#keys.get(find(key))
+      if (leased === undefined || leased.older !== undefined || leased.newer !== undefined) return false
+      return leased.lease.isOwn && !reused.has(leased.lease.id)
+    }
+    return this.#refusalOfMore(expiring.filter((put) => !freesLease(put)).length, maxLeases)
+  }
+
+  #refusalOfMore(count: number, maxLeases: number): ErrorDetail | undefined {
     if (count === 0 || this.size + count <= maxLeases) return undefined
     const most = this.size < maxLeases ? `only ${maxLeases - this.size}` : 'no'
     return refusal('RESOURCE_EXHAUSTED', `there are ${this.size} leases, and may be ${most} more`)
@@ -130,14 +168,28 @@ export class Leases {
     while (this.#leases.has(free)) free++
     const lease = new Lease(free, ttlMs, index, isOwn)
     this.#add(lease)
-    this.#dirty.set(free, lease)
+    this.#changed(lease)
     return lease
+  }
+
+  #changed({ id, ttlMs, grantedBy, isOwn, renewedAtMs }: Lease): void {
+    this.#dirty.set(id, { id, ttlMs, grantedBy, isOwn, renewedAtMs })
+  }
+
+  /** Sets the cluster time from which the TTL of a lease counts; 0 clears it. */
+  stamp(lease: Lease, renewedAtMs: number): void {
+    if (lease.renewedAtMs === renewedAtMs) return
+    lease.subtractFrom(this.#hash)
+    lease.renewedAtMs = renewedAtMs
+    lease.addTo(this.#hash)
+    this.#changed(lease)
   }
 
   /** Takes over a lease of another cluster. If its id was granted again there, the keys stay with it. */
   adopt({ id, ttlMs, isOwn }: RecordedLease, index: number): void {
     const old = this.#leases.get(id)
-    if (old?.ttlMs === ttlMs && old.isOwn === isOwn) return
+    // It may have been renewed there.
+    if (old?.ttlMs === ttlMs && old.isOwn === isOwn) return this.stamp(old, 0)
     if (old !== undefined) this.remove(old)
     const lease = this.#grantFrom(id, ttlMs, index, isOwn)
     lease.size = old?.size ?? 0
@@ -148,6 +200,8 @@ export class Leases {
 
   #add(lease: Lease): void {
     this.#leases.set(lease.id, lease)
+    this.#ids.add(lease.id)
+    this.listener?.granted(lease)
     if (!lease.isOwn) this.touched?.add(lease.id)
     lease.addTo(this.#hash)
   }
@@ -167,6 +221,8 @@ export class Leases {
   remove(lease: Lease): void {
     if (this.#leases.get(lease.id) !== lease) return
     this.#leases.delete(lease.id)
+    this.#ids.delete(lease.id)
+    this.listener?.removed(lease)
     lease.subtractFrom(this.#hash)
     if (!lease.isOwn) this.touched?.add(lease.id)
     this.#dirty.set(lease.id, undefined)
@@ -254,7 +310,7 @@ export class Leases {
     return cells
   }
 
-  /** The leases that were granted since the last call, and the store keys of those that have gone. May be iterated once. */
+  /** The leases that were granted or stamped since the last call, and the store keys of those that have gone. May be iterated once. */
   freeze(): Iterable<StateChange> {
     const frozen = this.#dirty
     this.#dirty = new Map()
@@ -262,7 +318,7 @@ export class Leases {
   }
 }
 
-function* changesOf(leases: ReadonlyMap<bigint, Lease | undefined>): Iterable<StateChange> {
+function* changesOf(leases: ReadonlyMap<bigint, StoredLease | undefined>): Iterable<StateChange> {
   for (const [id, lease] of leases) yield lease === undefined ? [leaseKey(id), undefined] : encodeLease(lease)
 }
 
@@ -291,7 +347,9 @@ export class Lease implements HeldLease {
   size = 0
   /** The key that was attached last. */
   newest: LeasedKey | undefined = undefined
+  renewedAtMs = 0
   endsAt = 0
+  queuePosition = 0
 
   constructor(id: bigint, ttlMs: number, grantedBy: number, isOwn: boolean) {
     this.id = id
@@ -302,12 +360,17 @@ export class Lease implements HeldLease {
 
   /** Adds the lease to a hash. Its keys are in the hash of the keys. */
   addTo(hash: SetHash): void {
-    hash.add(ElementKind.Lease, 0, leaseNumber(this.id), this.ttlMs, this.grantedBy, Number(this.isOwn))
+    hash.add(ElementKind.Lease, 0, leaseNumber(this.id), this.ttlMs, this.grantedBy, this.#ownAndStamp)
   }
 
   /** Takes the lease out of a hash. */
   subtractFrom(hash: SetHash): void {
-    hash.subtract(ElementKind.Lease, 0, leaseNumber(this.id), this.ttlMs, this.grantedBy, Number(this.isOwn))
+    hash.subtract(ElementKind.Lease, 0, leaseNumber(this.id), this.ttlMs, this.grantedBy, this.#ownAndStamp)
+  }
+
+  /** An element of a hash has only four numbers. */
+  get #ownAndStamp(): number {
+    return Number(this.isOwn) + 2 * this.renewedAtMs
   }
 }
 
@@ -328,16 +391,17 @@ export function leaseKey(id: bigint): Buffer {
  * Encodes a lease for the store. The rows say which keys it has.
  *
  *     message Lease {
- *       uint64 ttl_ms = 1; uint64 granted_by = 2; bool is_own = 3;
+ *       uint64 ttl_ms = 1; uint64 granted_by = 2; bool is_own = 3; uint64 renewed_at_ms = 4;
  *       fixed32 checksum = 15;  // see seal() in layout.ts
  *     }
  */
-export function encodeLease({ id, ttlMs, grantedBy, isOwn }: Lease): StateChange {
+export function encodeLease({ id, ttlMs, grantedBy, isOwn, renewedAtMs }: StoredLease): StateChange {
   const storeKey = leaseKey(id)
-  const writer = new Writer(2 * bytesFieldSize(8))
+  const writer = new Writer(3 * bytesFieldSize(8))
   writer.uint(1, ttlMs)
   writer.uint(2, grantedBy)
   writer.optionalBool(3, isOwn)
+  writer.optionalUint(4, renewedAtMs)
   return [storeKey, sealedRecord(storeKey, writer.finish())]
 }
 
@@ -350,12 +414,16 @@ function readLeaseRecord(storeKey: Uint8Array, reader: Reader): Lease {
   let ttlMs = 0
   let grantedBy = 0
   let isOwn = false
+  let renewedAtMs = 0
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
     if (tag === 0x08) ttlMs = reader.uint()
     else if (tag === 0x10) grantedBy = reader.uint()
     else if (tag === 0x18) isOwn = reader.bool()
+    else if (tag === 0x20) renewedAtMs = reader.uint()
     else reader.skip(tag)
   }
   if (ttlMs === 0 || storeKey.length !== 9) throw damaged(storeKey, 'it is no lease')
-  return new Lease(Buffer.from(storeKey).readBigUInt64BE(1), ttlMs, grantedBy, isOwn)
+  const lease = new Lease(Buffer.from(storeKey).readBigUInt64BE(1), ttlMs, grantedBy, isOwn)
+  lease.renewedAtMs = renewedAtMs
+  return lease
 }

@@ -1,3 +1,5 @@
+import { LONG_LEASE_MS } from '../wire/leases.ts'
+
 /**
  * Limits that decide how a log entry is applied. They are constants, not settings: a node with another limit would refuse what the
  * others apply, and its state would differ from theirs for good. Changing one takes a new feature level.
@@ -20,8 +22,15 @@ export interface KvLimits {
   readonly minSessionTtlMs: number
   /** The longest time that a session can ask for. */
   readonly maxSessionTtlMs: number
-  /** The largest number of leases. One more is refused with RESOURCE_EXHAUSTED. */
+  /** The largest number of leases, apart from the reserve. One more is refused with RESOURCE_EXHAUSTED. */
   readonly maxLeases: number
+  /**
+   * From the feature level `Identity` on, this many more can be granted explicitly. So a cache that fills the table with expiring
+   * keys does not stop locks, elections and logins.
+   */
+  readonly reservedLeases: number
+  /** From that level on, a lease with at least this TTL, in milliseconds, keeps its remaining time when the leader changes. */
+  readonly longLeaseMs: number
   /**
    * A single entry ends leases whose keys have no more than this in bytes, plus 800 for each, or one larger lease. Below the feature
    * level `EtcdRules`, no lease is larger: some 20,000 keys.
@@ -51,6 +60,8 @@ export const KV_LIMITS: KvLimits = Object.freeze({
   minSessionTtlMs: 1_000,
   maxSessionTtlMs: 24 * 60 * MINUTE,
   maxLeases: 500_000,
+  reservedLeases: 50_000,
+  longLeaseMs: LONG_LEASE_MS,
   maxLeaseBytes: 16 * MiB,
   maxLargeLeaseBytes: 256 * MiB,
   maxUnarchivedEvents: 500_000,

@@ -1,62 +1,105 @@
+import { type Clock, CLOCK_DRIFT } from '../clock.ts'
+import { Level } from '../kv/feature-level.ts'
+import { KV_LIMITS } from '../kv/limits.ts'
 import { rangeOf } from '../kv/rights.ts'
-import type { Clock } from '../clock.ts'
+import { isOfSource, readOnly } from '../kv/standby.ts'
 import type { HeldLease } from '../kv/types.ts'
 import type { RoleStatus } from '../raft/boundary.ts'
 import { EntryKind, type Term } from '../raft/types.ts'
-import { encodeExpiry } from '../wire/expiry.ts'
 import { invalid, type ErrorDetail } from '../wire/error-detail.ts'
-import type { KeyRange } from '../wire/range.ts'
+import { encodeExpiry } from '../wire/expiry.ts'
 import type { LeaseQuery, LeaseStatus } from '../wire/leases.ts'
-import { answerTooLarge, readResultSize } from '../wire/reads.ts'
-import { KV_LIMITS } from '../kv/limits.ts'
+import type { KeyRange } from '../wire/range.ts'
+import { answerTooLarge, MAX_REQUEST_ITEMS, type ReadAnswer, readResultSize } from '../wire/reads.ts'
 import { isOfToken } from '../wire/token.ts'
-import { OWN_SESSION, type PendingRead, type PendingWrite } from './pending.ts'
+import { ExpiryQueue } from './expiry-queue.ts'
+import { ownEntry, type PendingRead, type PendingWrite } from './pending.ts'
+import { tooBusy } from './refusals.ts'
 import type { StateInForce } from './state/state-in-force.ts'
-import { isOfSource, readOnly } from '../kv/standby.ts'
 
 /**
- * The interval at which the leader checks all leases, in milliseconds. So a lease can live longer by up to twice this: its time
- * begins when the leader first sees it, and ends when the leader sees that it is over.
+ * The interval at which the leader looks for new and expired leases, in milliseconds. So a lease can live longer by up to twice
+ * this: its time begins when the leader first sees it, and ends when the leader sees that it is over.
  */
 export const CHECK_MS = 250
 
 const TOO_MANY_KEYS =
   'there are too many keys to list them: ask for fewer leases at a time, or without their keys'
 
-/** The most leases that one entry ends. */
-const MOST_IN_ENTRY = 1000
+/** The maximum number of leases that one entry ends or stamps. */
+const MAX_IN_ENTRY = 1000
+
+/** The maximum number of leases that one check takes over, and that it ends. The next call continues. */
+export const MAX_IN_CHECK = 20_000
+
+/** The maximum number of renewed leases that wait for the log. Beyond it, renewals of long leases are refused. */
+const MAX_WAITING_RENEWALS = 100_000
+
+/** The bytes that a lease takes in a list: at most, and in practice at least. */
+const LISTED_BYTES = Object.freeze({ max: 40, min: 14 })
 
 export interface LeaseParts {
   readonly state: StateInForce
   readonly clock: Clock
   /** The largest answer, in bytes. */
   readonly maxAnswerBytes: number
+  /** The current cluster time by this leader's count, in milliseconds. */
+  clusterTime(): number
+  /** Proposes an entry without waiting for the next check. */
+  propose(entry: PendingWrite): void
+}
+
+/** A renewal of long leases, whose response waits for the log. */
+interface Renewal {
+  readonly read: PendingRead
+  readonly response: ReadAnswer
+  readonly leases: readonly HeldLease[]
 }
 
 /**
- * Knows when each lease ends, while this node leads. A renewal changes only that, so it needs no entry in the log. An expiry is an
- * entry, which names the leases that are over. Time is that of this node's monotonic clock, so it does not matter how far apart
- * the time stamps of the log are.
+ * Knows when each lease ends, while this node leads. An expiry is an entry, which names the leases that are over. Time is that of
+ * this node's monotonic clock.
+ *
+ * A new leader gives a short lease its full time again, so its renewals need no entry. A long lease might never expire that way. So
+ * the leader stamps it with the cluster time, once after its grant and with each renewal, and a new leader deducts the cluster time
+ * that has passed since. Cluster time is in the log anyway, so an idle lease costs nothing.
  *
  * A lease never ends early, because:
  *
  * - A renewal is answered like a linearizable read: after a majority has confirmed that this node still leads. So every later
- *   leader was elected after the renewal was sent, and a new leader gives each lease its full time again.
- * - While an expiry of a lease is in the log, its renewals wait for the outcome. Expiries of earlier leaders are applied by
- *   then: a leader begins once it has applied an entry of its own term.
+ *   leader was elected after the renewal was sent.
+ * - The renewal of a long lease is answered only once its new stamp is committed. Cluster time counts no interval twice, and is
+ *   discounted by CLOCK_DRIFT, because other clocks have measured it.
+ * - While an expiry of a lease is in the log, its renewals wait for the outcome. Expiries and stamps of earlier leaders are applied
+ *   by then: a leader begins once it has applied an entry of its own term.
  */
 export class LeaseKeeper {
   readonly #parts: LeaseParts
   readonly #status: () => RoleStatus
   readonly #notLeader: () => ErrorDetail
-  /** The term that `endsAt` of the leases and `#ending` are of. */
+  /** The term that the queue is for; 0 while this node does not lead. */
   #term: Term = 0
+  #queue = new ExpiryQueue()
+  /** The leases that this leader has found in the state, and has not looked at yet. */
+  #inherited: Iterator<HeldLease> | undefined
+  /** The leases that were granted since the last check. */
+  #granted: HeldLease[] = []
   #checkedAt = -Infinity
+  /** True if the last check has left work. */
+  #isBehind = false
+  /** The time that does not count, in milliseconds. */
+  #pausedMs = 0
   #isStandby = false
+  /** True if the feature level allows stamps. */
+  #stamps = false
   /** The leases whose expiry is in the log, and not applied yet. */
   readonly #ending = new Set<HeldLease>()
   /** Renewals of such leases. */
   #undecided: [PendingRead, LeaseQuery][] = []
+  /** One batch of renewals is in the log at a time. These wait for the next. */
+  #renewals: Renewal[] = []
+  #waitingLeases = 0
+  #isRenewing = false
 
   /** @param notLeader the refusal of a request that only the leader can answer */
   constructor(parts: LeaseParts, status: () => RoleStatus, notLeader: () => ErrorDetail) {
@@ -65,38 +108,39 @@ export class LeaseKeeper {
     this.#notLeader = notLeader
   }
 
-  /** The entries that end the leases whose time is over. Call it regularly: it throttles itself. */
+  /** The entries that stamp new long leases, and end those whose time is over. Call it regularly: it throttles itself. */
   due(): readonly PendingWrite[] {
     const { clock, state } = this.#parts
-    const now = clock.now()
-    if (now - this.#checkedAt < CHECK_MS || !this.#leads()) return []
-    const passed = now - this.#checkedAt
-    this.#checkedAt = now
+    const time = clock.now()
+    if ((time - this.#checkedAt < CHECK_MS && !this.#isBehind) || !this.#leads()) return []
+    const passed = Math.max(0, time - this.#checkedAt)
+    this.#checkedAt = time
     if (state.machine.isBusy) {
       // Renewals have to wait meanwhile, so this time does not count.
-      for (const lease of state.machine.leases.all()) if (lease.endsAt > 0) lease.endsAt += passed
+      this.#pausedMs += passed
       return []
     }
-    const over: HeldLease[] = []
-    for (const lease of state.machine.leases.all()) {
-      if (lease.endsAt === 0 || isOfSource(state.machine.mirroring, lease)) lease.endsAt = now + lease.ttlMs
-      else if (lease.endsAt <= now && !this.#ending.has(lease)) over.push(lease)
-    }
-    const entries: PendingWrite[] = []
-    for (let i = 0; i < over.length; i += MOST_IN_ENTRY)
-      entries.push(this.#end(over.slice(i, i + MOST_IN_ENTRY)))
-    return entries
+    const now = this.#now()
+    const unstamped = this.#takeNew(now)
+    const over = this.#takeExpired(now)
+    this.#isBehind = this.#inherited !== undefined || (this.#queue.first?.endsAt ?? Infinity) <= now
+    return [
+      ...inEntries(over).map((leases) => this.#end(leases)),
+      ...inEntries(unstamped).map((leases) => this.#stamp(leases)),
+    ]
   }
 
   /** Answers a question about leases, or a renewal. A majority must have confirmed that this node leads. */
   answer(read: PendingRead, query: LeaseQuery): void {
-    const { clock, state, maxAnswerBytes } = this.#parts
+    const { state, maxAnswerBytes } = this.#parts
     if (!this.#leads()) return read.fail(this.#notLeader())
     const { machine } = state
     const isList = query.leases.length === 0
-    const found = isList
-      ? [...machine.leases.all()].filter(({ id }) => !isOfToken(id))
-      : query.leases.map((lease) => machine.leases.find(lease))
+    if (isList && !query.limit && machine.leases.size * LISTED_BYTES.min > maxAnswerBytes)
+      return read.fail(invalid(answerTooLarge(maxAnswerBytes)))
+    const { found, more } = isList
+      ? this.#page(query)
+      : { found: query.leases.map((lease) => machine.leases.find(lease)), more: false }
     if (query.renew && found.some((lease) => lease !== undefined && this.#ending.has(lease))) {
       this.#undecided.push([read, query])
       return
@@ -108,19 +152,36 @@ export class LeaseKeeper {
     if (denied !== undefined) return read.fail(denied)
     if (query.renew && found.some((lease) => isOfSource(machine.mirroring, lease)))
       return read.fail(readOnly())
-    const now = clock.now()
+    const now = this.#now()
+    const long: HeldLease[] = []
     const leases = found.map((lease): LeaseStatus => {
       if (lease === undefined) return { ttlMs: 0, leftMs: 0, keys: [] }
-      if (query.renew || lease.endsAt === 0) lease.endsAt = now + lease.ttlMs
-      const leftMs = Math.max(0, Math.floor(lease.endsAt - now))
       const { id, ttlMs } = lease
+      if (query.renew || isOfSource(machine.mirroring, lease)) this.#queue.set(lease, now + ttlMs)
+      else this.#track(lease, now)
+      if (query.renew && this.#needsStamp(lease)) long.push(lease)
+      const leftMs = query.renew ? ttlMs : Math.max(0, Math.floor(lease.endsAt - now))
       if (isList) return { id, ttlMs, leftMs, keys: [] }
       return { ttlMs, leftMs, keys: query.keys ? machine.keysOf(lease) : [] }
     })
-    const rest = { more: false, count: 0, leases }
+    const rest = { more, count: 0, leases }
     if ((query.keys || isList) && readResultSize(machine.revision, [], rest) > maxAnswerBytes)
-      read.fail(invalid(answerTooLarge(maxAnswerBytes)))
-    else read.succeed({ revision: machine.revision, entries: [], rest })
+      return read.fail(invalid(answerTooLarge(maxAnswerBytes)))
+    const response = { revision: machine.revision, entries: [], rest }
+    if (long.length > 0) this.#renew({ read, response, leases: long })
+    else read.succeed(response)
+  }
+
+  #page({ limit, after = 0n }: LeaseQuery): { found: HeldLease[]; more: boolean } {
+    const { state, maxAnswerBytes } = this.#parts
+    const size = limit ? Math.min(limit, MAX_REQUEST_ITEMS, maxAnswerBytes / LISTED_BYTES.max) : Infinity
+    const found: HeldLease[] = []
+    for (const lease of state.machine.leases.after(after)) {
+      if (isOfToken(lease.id)) continue
+      if (found.length >= size) return { found, more: true }
+      found.push(lease)
+    }
+    return { found, more: false }
   }
 
   /** The refusal of a question about these leases, or of their renewal; undefined if the user may ask it. */
@@ -141,39 +202,112 @@ export class LeaseKeeper {
     return rights.refusalOf(user, { read, write })
   }
 
-  /** True if this node leads and knows all that earlier leaders did. When a term begins, every lease gets its full time. */
+  // ---- the queue ----
+
+  #now(): number {
+    return this.#parts.clock.now() - this.#pausedMs
+  }
+
+  /** True if this node leads and knows all that earlier leaders did. */
   #leads(): boolean {
     const { role, term } = this.#status()
     const { machine } = this.#parts.state
-    if (role !== 'leader' || machine.applied.term !== term) return false
-    if (term !== this.#term) {
-      this.#term = term
-      this.#checkedAt = this.#parts.clock.now()
-      this.#ending.clear()
-      for (const lease of machine.leases.all()) lease.endsAt = 0
+    if (role !== 'leader' || machine.applied.term !== term) {
+      if (this.#term !== 0) this.#reset(0)
+      return false
     }
     const isStandby = machine.mirroring.following !== undefined
-    // The same goes for a promotion.
-    if (this.#isStandby && !isStandby) for (const promoted of machine.leases.all()) promoted.endsAt = 0
+    const stamps = machine.featureLevel >= Level.Identity
+    const isNewTerm = term !== this.#term
+    if (isNewTerm) this.#ending.clear()
+    // After a promotion, too, the leases start over.
+    if (isNewTerm || (this.#isStandby && !isStandby)) this.#reset(term)
+    else if (stamps && !this.#stamps) this.#inherited = machine.leases.all()
     this.#isStandby = isStandby
+    this.#stamps = stamps
     return true
   }
+
+  #reset(term: Term): void {
+    const { leases } = this.#parts.state.machine
+    const leads = term !== 0
+    this.#term = term
+    this.#queue = new ExpiryQueue()
+    this.#granted = []
+    this.#inherited = leads ? leases.all() : undefined
+    this.#isBehind = leads
+    if (leads) this.#checkedAt = this.#parts.clock.now()
+    leases.listener = leads ? this.#listener : undefined
+  }
+
+  readonly #listener = {
+    granted: (lease: HeldLease): void => void this.#granted.push(lease),
+    removed: (lease: HeldLease): void => this.#queue.delete(lease),
+  }
+
+  /** Starts the time of a lease, unless it is running. */
+  #track(lease: HeldLease, now: number): void {
+    if (this.#queue.has(lease) || this.#ending.has(lease)) return
+    const { clusterTimeMs } = this.#parts.state.machine
+    const passed = lease.renewedAtMs === 0 ? 0 : Math.max(0, clusterTimeMs - lease.renewedAtMs)
+    this.#queue.set(lease, now + lease.ttlMs - passed * (1 - CLOCK_DRIFT))
+  }
+
+  /** Tracks the new leases, and some of the inherited ones. Returns those that lack their stamp. */
+  #takeNew(now: number): HeldLease[] {
+    const found = new Set(this.#granted.filter((lease) => this.#exists(lease)))
+    this.#granted = []
+    // The iterator reaches the new leases, too, and must outpace them.
+    for (let left = MAX_IN_CHECK + found.size; this.#inherited !== undefined && left > 0; left--) {
+      const next = this.#inherited.next()
+      if (next.done === true) this.#inherited = undefined
+      else found.add(next.value)
+    }
+    for (const lease of found) this.#track(lease, now)
+    return [...found].filter((lease) => lease.renewedAtMs === 0 && this.#needsStamp(lease))
+  }
+
+  #takeExpired(now: number): HeldLease[] {
+    const { mirroring } = this.#parts.state.machine
+    const over: HeldLease[] = []
+    for (let count = 0; count < MAX_IN_CHECK; count++) {
+      const lease = this.#queue.first
+      if (lease === undefined || lease.endsAt > now) break
+      if (isOfSource(mirroring, lease)) this.#queue.set(lease, now + lease.ttlMs)
+      else {
+        this.#queue.delete(lease)
+        over.push(lease)
+      }
+    }
+    return over
+  }
+
+  #exists(lease: HeldLease): boolean {
+    return this.#parts.state.machine.leases.find(lease.id) === lease
+  }
+
+  // ---- expiries ----
 
   #end(leases: readonly HeldLease[]): PendingWrite {
     const { applied } = this.#parts.state.machine
     for (const lease of leases) this.#ending.add(lease)
     const request = {
       succeed: () => {
-        for (const lease of leases) this.#ending.delete(lease)
+        for (const lease of leases) {
+          this.#ending.delete(lease)
+          // Its keys were too many for this entry.
+          if (this.#exists(lease)) this.#queue.set(lease, lease.endsAt)
+        }
         for (const [read, query] of this.#takeUndecided()) this.answer(read, query)
       },
       // The next leader decides.
       fail: () => {
+        for (const lease of leases) this.#ending.delete(lease)
         for (const [read] of this.#takeUndecided()) read.fail(this.#notLeader())
       },
     }
     const data = encodeExpiry({ decidedAt: applied.index, leases: leases.map(({ id }) => id) })
-    return { request, kind: EntryKind.Expiry, data, session: OWN_SESSION }
+    return { ...ownEntry(EntryKind.Expiry, data), request }
   }
 
   #takeUndecided(): readonly [PendingRead, LeaseQuery][] {
@@ -181,4 +315,59 @@ export class LeaseKeeper {
     this.#undecided = []
     return calls
   }
+
+  // ---- stamps ----
+
+  #needsStamp(lease: HeldLease): boolean {
+    const { leases, mirroring } = this.#parts.state.machine
+    return this.#stamps && (lease.renewedAtMs > 0 || leases.isLong(lease)) && !isOfSource(mirroring, lease)
+  }
+
+  #stamp(leases: readonly HeldLease[]): PendingWrite {
+    const data = encodeExpiry({
+      decidedAt: this.#parts.state.machine.applied.index,
+      leases: [],
+      // The time is rounded up, and never 0.
+      renewed: { leases: leases.map(({ id }) => id), atMs: this.#parts.clusterTime() + 1 },
+    })
+    return ownEntry(EntryKind.Expiry, data)
+  }
+
+  #renew(renewal: Renewal): void {
+    if (this.#waitingLeases >= MAX_WAITING_RENEWALS) return renewal.read.fail(tooBusy())
+    this.#renewals.push(renewal)
+    this.#waitingLeases += renewal.leases.length
+    if (!this.#isRenewing) this.#proposeRenewals()
+  }
+
+  #proposeRenewals(): void {
+    const batch = this.#takeRenewals()
+    this.#isRenewing = batch.length > 0
+    if (!this.#isRenewing) return
+    const request = {
+      succeed: () => {
+        for (const { read, response } of batch) read.succeed(response)
+        this.#proposeRenewals()
+      },
+      fail: () => {
+        this.#isRenewing = false
+        for (const { read } of [...batch, ...this.#takeRenewals()]) read.fail(this.#notLeader())
+      },
+    }
+    const parts = inEntries([...new Set(batch.flatMap(({ leases }) => leases))])
+    // A leader's own entries keep their order, so the last one stands for all.
+    for (const part of parts)
+      this.#parts.propose({ ...this.#stamp(part), ...(part === parts.at(-1) && { request }) })
+  }
+
+  #takeRenewals(): Renewal[] {
+    this.#waitingLeases = 0
+    return this.#renewals.splice(0)
+  }
+}
+
+function inEntries(leases: readonly HeldLease[]): HeldLease[][] {
+  const parts: HeldLease[][] = []
+  for (let i = 0; i < leases.length; i += MAX_IN_ENTRY) parts.push(leases.slice(i, i + MAX_IN_ENTRY))
+  return parts
 }

@@ -63,8 +63,11 @@ function leaseRead(renew: boolean): Read {
       decode: (bytes) => ({ ...LATEST, leases: { ...leasesRequest.decode(bytes), renew } }),
     },
     {
-      encode: ({ rest }) => leasesResponse.encode({ leases: rest?.leases }),
-      decode: (bytes) => ({ ...NO_ENTRIES, rest: { ...NO_REST, ...leasesResponse.decode(bytes) } }),
+      encode: ({ rest }) => leasesResponse.encode({ leases: rest?.leases, more: rest?.more }),
+      decode: (bytes) => {
+        const page = leasesResponse.decode(bytes)
+        return { ...NO_ENTRIES, rest: { ...NO_REST, ...page, more: page.more === true } }
+      },
     },
   )
 }

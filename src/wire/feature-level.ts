@@ -31,7 +31,8 @@ export const Level = Object.freeze({
   EtcdRules: 6,
   /**
    * A random identity for the cluster, from which the ids of leases and sessions are derived. Standbys that remember their source's
-   * identity, and that they have stopped. Changes of leases and users are kept until they are archived.
+   * identity, and that they have stopped. Changes of leases and users are kept until they are archived. Long leases keep their
+   * remaining time when the leader changes. At the limit of leases, there is a reserve, and expiring keys can be replaced.
    */
   Identity: 7,
 })

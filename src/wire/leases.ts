@@ -15,6 +15,12 @@ import { type Reader, varintSize, WireError, WireType, type Writer } from './pro
 export const LARGEST_LEASE = 2n ** 63n - 1n
 const TOO_LARGE = 'the id of a lease is at most 2^63 - 1'
 
+/** Renewals of leases with at least this TTL, in milliseconds, go through the log. */
+export const LONG_LEASE_MS = 5 * 60_000
+
+/** The number of leases that a list requests at a time. A page takes the leader a few milliseconds. */
+const PAGE_LEASES = 2000
+
 /** The lower bits of an id are written as four bytes, so that the rest is a number that needs no bigint. */
 const LOW_BITS = 28n
 const LOW = 2 ** 28
@@ -93,6 +99,10 @@ export interface LeaseQuery {
    * Default: any user can.
    */
   readonly etcdRules?: boolean | undefined
+  /** The maximum number of leases in a list, which is ordered by id. Default: all. Release 0a3e9326 always lists all. */
+  readonly limit?: number | undefined
+  /** The list continues after this id. */
+  readonly after?: bigint | undefined
 }
 
 /** The answer for one lease. */
@@ -107,11 +117,33 @@ export interface LeaseStatus {
   readonly id?: bigint | undefined
 }
 
+/** The leases in a response, and whether a list continues after them. */
+export interface LeasePage {
+  readonly leases?: readonly LeaseStatus[] | undefined
+  readonly more?: boolean | undefined
+}
+
+/** Lists all leases, page by page. Each lease that exists throughout is listed once. */
+export async function* leasePages(
+  request: (query: LeaseQuery) => Promise<LeasePage | undefined>,
+): AsyncIterable<readonly LeaseStatus[]> {
+  for (let after = 0n; ;) {
+    const page = await request({ leases: [], keys: false, renew: false, limit: PAGE_LEASES, after })
+    // If an older release has become the leader meanwhile, it starts from the beginning.
+    const leases = page?.leases?.filter(({ id = 0n }) => id > after) ?? []
+    yield leases
+    if (page?.more !== true || leases.length === 0) return
+    after = leases.at(-1)!.id!
+  }
+}
+
 export const leaseQuery: MessageType<LeaseQuery> = message<LeaseQuery>({
   leases: [1, leaseIds],
   keys: [2, bool],
   renew: [3, bool],
   etcdRules: [4, unlessZero(bool)],
+  limit: [5, unlessZero(uint)],
+  after: [6, unlessZero(leaseId)],
 })
 
 export const leaseStatus: MessageType<LeaseStatus> = message<LeaseStatus>({

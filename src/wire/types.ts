@@ -67,11 +67,13 @@ export type SessionChange = (
 ) &
   Pick<Command, 'user'>
 
-/** Ends leases whose time is over. */
+/** Ends leases whose time is over, or stamps long leases. */
 export interface Expiry {
   /** The last entry that the leader had applied when it decided. Leases that were granted later are not meant. */
   readonly decidedAt: number
   readonly leases: readonly bigint[]
+  /** Long leases whose TTL counts from the cluster time `atMs`. Needs the feature level `Identity`. */
+  readonly renewed?: { readonly leases: readonly bigint[]; readonly atMs: number } | undefined
 }
 
 /** Something that is encoded when somebody needs the bytes. */

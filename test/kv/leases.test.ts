@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
+import { Level } from '../../src/kv/feature-level.ts'
 import type { KvStateMachine } from '../../src/kv/state-machine.ts'
 import type { ApplyResult, Operation } from '../../src/kv/types.ts'
 import { EntryKind } from '../../src/raft/types.ts'
@@ -383,5 +384,82 @@ describe('leases against a plain model', () => {
       }),
       { seed: 5, numRuns: 80 },
     )
+  })
+})
+
+describe('a full table of leases', () => {
+  const expiring = (key: string) =>
+    ({ type: 'put', key: bytes(key), value: bytes('x'), previous: false, ttlMs: 500 }) as const
+  const atomically = (...then: Extract<Operation, { type: 'transaction' }>['then']): Operation => ({
+    type: 'transaction',
+    conditions: [],
+    then,
+    otherwise: [],
+    maxAnswerBytes: 1000,
+  })
+
+  async function full(level: number): Promise<Replica> {
+    const replica = await Replica.create({ maxLeases: 2, reservedLeases: 1 })
+    replica.raise(level)
+    succeeded(replica.run(atomically(expiring('a'), expiring('b'))))
+    return replica
+  }
+
+  it('has a reserve for explicit grants, and lets expiring keys be replaced', async () => {
+    const replica = await full(Level.Identity)
+    succeeded(replica.run(grant(7n)))
+    succeeded(replica.run(expiring('a')))
+    succeeded(replica.run(atomically(expiring('a'), expiring('b'))))
+    for (const operation of [grant(8n), expiring('c'), atomically(expiring('a'), expiring('c'))])
+      assert.equal(refusal(replica.run(operation)), 'RESOURCE_EXHAUSTED')
+    assert.equal(replica.machine.leases.size, 3)
+  })
+
+  it('refuses a replacement that leaves the old lease in use', async () => {
+    const replica = await full(Level.Identity)
+    const sharing = { ...expiring('c'), ttlMs: 0, lease: leaseOf(replica.machine, 'a') }
+    assert.equal(refusal(replica.run(atomically(expiring('a'), sharing))), 'RESOURCE_EXHAUSTED')
+    succeeded(replica.run(sharing))
+    assert.equal(refusal(replica.run(expiring('a'))), 'RESOURCE_EXHAUSTED')
+  })
+
+  it('refuses all of that at the feature level of older releases', async () => {
+    const replica = await full(Level.EtcdRules)
+    for (const operation of [grant(7n), expiring('a'), atomically(expiring('a'))])
+      assert.equal(refusal(replica.run(operation)), 'RESOURCE_EXHAUSTED')
+  })
+})
+
+describe('the stamp of a lease', () => {
+  const stamp = (replica: Replica, renewedAtMs: number, decidedAt = 99): ApplyResult =>
+    replica.apply(
+      EntryKind.Expiry,
+      encodeExpiry({ decidedAt, leases: [], renewed: { leases: [7n, 8n], atMs: renewedAtMs } }),
+    )
+
+  it('is in the hash and in checkpoints, as it was when they were frozen', async () => {
+    const replica = await Replica.create()
+    replica.raise()
+    replica.run(grant(7n))
+    const unstamped = replica.machine.stateHash()
+    stamp(replica, 500, 1)
+    assert.equal(replica.machine.stateHash(), unstamped, 'an earlier lease with this id was meant')
+    stamp(replica, 1000)
+    const hash = replica.machine.stateHash()
+    assert.notEqual(hash, unstamped)
+    const checkpoint = replica.machine.freeze()!
+    stamp(replica, 2000)
+    replica.store.write(changesOf(checkpoint))
+    const { machine } = await Replica.restored(replica)
+    assert.deepEqual([machine.leases.find(7n)!.renewedAtMs, machine.stateHash()], [1000, hash])
+  })
+
+  it('is cleared if another cluster describes the lease, where it may have been renewed', async () => {
+    const replica = await Replica.create()
+    replica.raise()
+    replica.run(grant(7n))
+    stamp(replica, 1000)
+    replica.machine.leases.adopt({ id: 7n, ttlMs: 1000, isOwn: false }, 0)
+    assert.equal(replica.machine.leases.find(7n)!.renewedAtMs, 0)
   })
 })

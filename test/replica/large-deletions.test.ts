@@ -107,7 +107,11 @@ describe('a deletion of many keys', () => {
     const clock = new ManualClock()
     const replica = await Replica.create()
     const status = () => ({ role: 'leader' as const, term: 1, leader: undefined })
-    const keeper = new LeaseKeeper({ state: replica, clock, maxAnswerBytes: 1000 }, status, tooBusy)
+    const keeper = new LeaseKeeper(
+      { state: replica, clock, maxAnswerBytes: 1000, clusterTime: () => 0, propose: () => {} },
+      status,
+      tooBusy,
+    )
     const pass = (milliseconds: number): number => {
       let ended = 0
       for (let passed = 0; passed < milliseconds; passed += 50) {

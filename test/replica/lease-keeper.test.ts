@@ -1,12 +1,14 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { Level } from '../../src/kv/feature-level.ts'
 import { KV_LIMITS } from '../../src/kv/limits.ts'
-import type { Role } from '../../src/raft/types.ts'
-import type { PendingRead } from '../../src/replica/pending.ts'
-import { LeaseKeeper, CHECK_MS } from '../../src/replica/lease-keeper.ts'
+import { EntryKind, type Role } from '../../src/raft/types.ts'
+import type { PendingRead, PendingWrite } from '../../src/replica/pending.ts'
+import { LeaseKeeper, CHECK_MS, MAX_IN_CHECK } from '../../src/replica/lease-keeper.ts'
 import { leadershipLost } from '../../src/replica/refusals.ts'
+import { encodeTimeStamp } from '../../src/wire/command.ts'
 import { decodeExpiry } from '../../src/wire/expiry.ts'
-import type { LeaseStatus } from '../../src/wire/leases.ts'
+import { type LeasePage, leasePages, type LeaseStatus, LONG_LEASE_MS } from '../../src/wire/leases.ts'
 import { bytes, Replica, succeeded } from '../kv/support.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
@@ -21,11 +23,18 @@ class Leader {
   readonly answers: (readonly LeaseStatus[] | string)[] = []
   /** Why the latest refusal was. */
   reason = ''
+  readonly proposed: PendingWrite[] = []
 
   private constructor(replica: Replica) {
     this.replica = replica
     this.keeper = new LeaseKeeper(
-      { state: replica, clock: this.clock, maxAnswerBytes: 1000 },
+      {
+        state: replica,
+        clock: this.clock,
+        maxAnswerBytes: 1000,
+        clusterTime: () => replica.machine.clusterTimeMs,
+        propose: (entry) => this.proposed.push(entry),
+      },
       () => this.status,
       () => ({ ...leadershipLost('over'), code: 'NOT_LEADER' }),
     )
@@ -58,10 +67,23 @@ class Leader {
       this.clock.pass(50)
       entries.push(...this.keeper.due())
     }
-    return entries.map(({ kind, data, request }) => () => {
-      const result = this.replica.machine.apply(this.replica.log.add(kind, data))
-      request!.succeed(succeeded(result))
-    })
+    return entries.map((entry) => () => this.apply(entry))
+  }
+
+  apply({ kind, data, request }: PendingWrite): void {
+    const result = this.replica.machine.apply({ ...this.replica.log.add(kind, data), term: this.status.term })
+    request?.succeed(succeeded(result))
+  }
+
+  /** Begins another term, in which the cluster time is as given. */
+  reelect(clusterTimeMs: number): void {
+    this.status = { ...this.status, term: this.status.term + 1 }
+    this.apply({ kind: EntryKind.Time, data: encodeTimeStamp(clusterTimeMs) })
+  }
+
+  leftMs(lease: bigint): number {
+    this.ask(lease, false)
+    return (this.answers.pop() as LeaseStatus[])[0]!.leftMs
   }
 
   /** The ids of the leases that there are. */
@@ -167,5 +189,140 @@ describe('the leader and its leases', () => {
       [1000, 1000, 500],
     )
     assert.equal(expiries[0]!.decidedAt, 2500)
+  })
+})
+
+describe('many leases', () => {
+  it('expire in order, whatever was renewed or revoked', async () => {
+    const leader = await Leader.create()
+    const ttlOf = (id: bigint): number => 1000 * (1 + ((Number(id) * 7) % 10))
+    const ids = Array.from({ length: 200 }, (_, i) => BigInt(i + 1))
+    for (const id of ids) leader.grant(id, ttlOf(id))
+    leader.pass(50)
+    for (const id of ids) if (id % 3n === 0n) leader.replica.run({ type: 'revokeLease', lease: id })
+    leader.pass(500)
+    leader.ask(
+      ids.filter((id) => id % 4n === 0n),
+      true,
+    )
+    for (let now = 1000; now <= 11_000; now += 500) {
+      for (const expire of leader.pass(500)) expire()
+      const living = ids.filter((id) => id % 3n !== 0n && ttlOf(id) + (id % 4n === 0n ? 500 : 0) > now)
+      assert.deepEqual(leader.leases, living, `after ${now} ms`)
+    }
+  })
+
+  it('are taken over in steps, and not looked at again while they are idle', async () => {
+    const leader = await Leader.create()
+    const { leases } = leader.replica.machine
+    for (let id = 1n; id <= MAX_IN_CHECK + 10; id++) leases.grant(id, TTL, 0)
+    leader.reelect(0)
+    const tracked = (): number => [...leases.all()].filter(({ endsAt }) => endsAt > 0).length
+    leader.pass(50)
+    assert.equal(tracked(), MAX_IN_CHECK)
+    leader.pass(50)
+    assert.equal(tracked(), MAX_IN_CHECK + 10)
+    Object.defineProperty(leases.find(500n), 'endsAt', { get: () => assert.fail('it is looked at') })
+    assert.deepEqual(leader.pass(TTL / 2), [])
+  })
+
+  it('are listed in pages, each once, while others come and go and the leader changes', async () => {
+    const leader = await Leader.create()
+    const { leases } = leader.replica.machine
+    const ids = Array.from({ length: 1500 }, (_, i) => BigInt(2 * ((i * 611) % 1500) + 2))
+    for (const id of ids) leases.grant(id, TTL, 0)
+    leader.reelect(0)
+    const listed: bigint[] = []
+    const pages = leasePages(
+      (query) =>
+        new Promise<LeasePage | undefined>((resolve, reject) => {
+          const body = { keys: [], revision: 0, consistency: 'linearizable' } as const
+          leader.keeper.answer(
+            { body, succeed: ({ rest }) => resolve(rest), fail: ({ message }) => reject(new Error(message)) },
+            query,
+          )
+        }),
+    )
+    for await (const page of pages) {
+      for (const { id } of page) {
+        listed.push(id!)
+        leases.remove(leases.find(id!)!)
+      }
+      leases.grant(listed.at(-1)! - 1n, TTL, 0)
+      leader.reelect(0)
+    }
+    assert.deepEqual(
+      listed,
+      ids.toSorted((a, b) => Number(a - b)),
+    )
+  })
+
+  it('are listed once if an older leader ignores the pages', async () => {
+    const lease = (id: bigint): LeaseStatus => ({ id, ttlMs: 1, leftMs: 1, keys: [] })
+    const responses = [{ leases: [lease(2n)], more: true }, { leases: [lease(9n), lease(2n), lease(4n)] }]
+    const listed = []
+    for await (const page of leasePages(() => Promise.resolve(responses.shift())))
+      listed.push(...page.map(({ id }) => id))
+    assert.deepEqual(listed, [2n, 9n, 4n])
+  })
+})
+
+describe('a long lease', () => {
+  const LONG = 2 * LONG_LEASE_MS
+
+  /** A leader with the stamped long lease 7 and the short lease 8. */
+  async function stamped(): Promise<Leader> {
+    const leader = await Leader.create()
+    leader.replica.raise()
+    leader.grant(7n, LONG)
+    leader.grant(8n)
+    for (const stamp of leader.pass(50)) stamp()
+    return leader
+  }
+
+  it('keeps its remaining time under a new leader, with an allowance for drift, and costs no more entries', async () => {
+    const leader = await stamped()
+    assert.deepEqual(leader.pass(1000), [])
+    leader.reelect(100_001)
+    assert.deepEqual([leader.leftMs(7n), leader.leftMs(8n)], [LONG - 90_000, TTL])
+    leader.reelect(2 * LONG)
+    for (const expire of leader.pass(50)) expire()
+    assert.deepEqual(leader.leases, [8n])
+  })
+
+  it('is renewed through the log, in batches, and a short one is not', async () => {
+    const leader = await stamped()
+    leader.reelect(100_000)
+    leader.ask(8n, true)
+    assert.deepEqual([leader.answers.length, leader.proposed.length], [1, 0])
+    for (let i = 0; i < 3; i++) leader.ask(7n, true)
+    assert.deepEqual([leader.answers.length, leader.proposed.length], [1, 1])
+    leader.apply(leader.proposed.pop()!)
+    assert.equal(leader.answers.length, 2)
+    leader.apply(leader.proposed.pop()!)
+    assert.deepEqual([leader.answers.length, leader.proposed.length], [4, 0])
+    leader.reelect(100_000)
+    assert.equal(leader.leftMs(7n), LONG)
+  })
+
+  it('is not renewed if the entry is lost', async () => {
+    const leader = await stamped()
+    leader.ask(7n, true)
+    leader.ask(7n, true)
+    leader.proposed.pop()!.request!.fail(leadershipLost('over'))
+    assert.deepEqual(leader.answers, ['NOT_LEADER', 'NOT_LEADER'])
+  })
+
+  it('is stamped only once the feature level allows it', async () => {
+    const leader = await Leader.create()
+    leader.replica.raise(Level.EtcdRules)
+    leader.grant(7n, LONG)
+    assert.deepEqual(leader.pass(1000), [])
+    leader.ask(7n, true)
+    assert.deepEqual([leader.answers.length, leader.proposed.length], [1, 0])
+    leader.replica.raise()
+    for (const stamp of leader.pass(CHECK_MS)) stamp()
+    leader.reelect(100_001)
+    assert.equal(leader.leftMs(7n), LONG - 90_000)
   })
 })

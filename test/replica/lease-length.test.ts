@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { CLOCK_DRIFT, leaseMsOf } from '../../src/replica/replica.ts'
+import { CLOCK_DRIFT } from '../../src/clock.ts'
+import { leaseMsOf } from '../../src/replica/replica.ts'
 
 describe('a lease', () => {
   it('is over before the promise is, although the leader’s clock is as slow as it may be', () => {

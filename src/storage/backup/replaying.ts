@@ -34,6 +34,8 @@ export async function replayChanges(
   const isNew = eventFilter(machine)
   // Otherwise the replay would log its events again.
   apply(machine, { type: 'setArchive', archive: undefined })
+  // Renewals are not archived, so leases that clients keep alive start over. Expiring keys keep the time that they had in the base.
+  for (const lease of machine.leases.all()) if (!lease.isOwn) machine.leases.stamp(lease, 0)
   // The base of a standby that had stopped would refuse all records.
   const { following } = machine.mirroring
   if (following?.stopped !== undefined) apply(machine, { ...following, type: 'follow' })

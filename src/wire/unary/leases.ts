@@ -1,5 +1,5 @@
-import { bool, type Codec, list, message, uint } from '../codec.ts'
-import { leaseId, leaseQuery, leaseStatus, type LeaseQuery, type LeaseStatus } from '../leases.ts'
+import { bool, type Codec, list, message, uint, unlessZero } from '../codec.ts'
+import { leaseId, leaseQuery, leaseStatus, type LeasePage, type LeaseQuery } from '../leases.ts'
 import { GRANT_LEASE, REVOKE_LEASE } from '../operations.ts'
 import type { CommandResult } from '../types.ts'
 import { commandRequest } from './header.ts'
@@ -21,6 +21,7 @@ export const revokeLeaseResponse: Codec<Pick<CommandResult, 'revision' | 'succee
 export const leasesRequest: Codec<LeaseQuery> = leaseQuery
 
 /** The answer to both. */
-export const leasesResponse: Codec<{ readonly leases?: readonly LeaseStatus[] | undefined }> = message({
+export const leasesResponse: Codec<LeasePage> = message({
   leases: [1, list(leaseStatus, 'leases')],
+  more: [2, unlessZero(bool)],
 })

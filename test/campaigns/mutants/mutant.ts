@@ -28,6 +28,8 @@ export type Catcher =
       readonly seeds: number
       /** Kinds of fault; absent: the simulator's own mixture. */
       readonly faults: readonly string[] | undefined
+      /** Default: no clients hold leases. */
+      readonly leaseHolders?: number
     }
   /** The simulation of archives, standbys and restores, one seed after the other. */
   | { readonly kind: 'recovery'; readonly seeds: number; readonly faults: readonly string[] }
@@ -64,6 +66,11 @@ export function changingModel(spares: number, seeds = 2000): Catcher {
 /** Caught by simulated clusters of so many nodes, within so many seeds. */
 export function simulation(nodes: number, seeds = 200, faults?: readonly string[]): Catcher {
   return { kind: 'simulation', nodes, seeds, faults }
+}
+
+/** Caught by simulated clusters of three nodes whose clients hold leases, within so many seeds. */
+export function leaseSimulation(seeds = 50): Catcher {
+  return { kind: 'simulation', nodes: 3, seeds, faults: undefined, leaseHolders: 3 }
 }
 
 /** Caught by the simulation of recovery, within so many seeds. Without `faults`, it uses its own mixture. */

@@ -39,8 +39,8 @@ export async function runSeeds(
           +catcher.leases,
         ]
       : catcher.kind === 'recovery'
-        ? [SIMULATION, 'recovery', catcher.seeds, ...catcher.faults]
-        : [SIMULATION, catcher.nodes, catcher.seeds, ...(catcher.faults ?? [])]
+        ? [SIMULATION, 'recovery', catcher.seeds, 0, ...catcher.faults]
+        : [SIMULATION, catcher.nodes, catcher.seeds, catcher.leaseHolders ?? 0, ...(catcher.faults ?? [])]
   const ended = await runProgram(root, args.map(String), timeoutMs, signal)
   if (ended.timedOut || signal.aborted) return {}
   const last = ended.output.trimEnd().split('\n').at(-1) ?? ''

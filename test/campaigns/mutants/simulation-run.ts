@@ -1,14 +1,14 @@
 import { defaultsOf, scenarioOf } from '../sim/scenario.ts'
 import type { SeededResult } from './seeds.ts'
 
-// A process of its own for mutated clusters: `simulation-run.ts NODES SEEDS [FAULT …]` runs seeds from 1 on
+// A process of its own for mutated clusters: `simulation-run.ts NODES SEEDS HOLDERS [FAULT …]` runs seeds from 1 on
 // until one breaks a rule, and prints what happened as JSON. With `recovery` for NODES, it runs that simulation.
-const [nodes, seeds] = process.argv.slice(2, 4).map(Number) as [number, number]
-const chosen = process.argv.slice(4)
+const [nodes, seeds, leaseHolders] = process.argv.slice(2, 5).map(Number) as [number, number, number]
+const chosen = process.argv.slice(5)
 const recovery = process.argv[2] === 'recovery'
 const options = {
   ...defaultsOf({ recovery }),
-  ...(!recovery && { nodes: [nodes] }),
+  ...(!recovery && { nodes: [nodes], leaseHolders }),
   ...(chosen.length > 0 && { faults: chosen }),
 }
 

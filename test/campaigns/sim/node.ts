@@ -12,6 +12,7 @@ import { FEATURES, FORWARD_FEATURE, READ_INDEX_FEATURE } from '../../../src/tran
 import { StreamTransport } from '../../../src/transport/stream-transport.ts'
 import { PeerChannels } from '../../../src/services/peer-channels.ts'
 import type { Request } from '../../../src/services/request.ts'
+import { decodeExpiry } from '../../../src/wire/expiry.ts'
 import { configurationIn } from '../../../src/wire/configuration.ts'
 import { forwardMethod } from '../../../src/wire/services.ts'
 import { clientAddress, peerAddress } from './engine/addresses.ts'
@@ -437,6 +438,7 @@ function configOf({ plan, ids }: NodeHost, id: NodeId, clusterName: string): Nod
 /** The feature level that `node` needs for an entry. The configuration that removes it need not reach it. */
 function levelOf(entry: LogEntry, node: NodeId): number {
   if (entry.kind === EntryKind.FeatureLevel) return decodeFeatureLevel(entry.data)
+  if (entry.kind === EntryKind.Expiry && decodeExpiry(entry.data).renewed !== undefined) return Level.Identity
   const placed = configurationIn(entry)
   return placed !== undefined && membersOf(placed.configuration).includes(node) ? Level.Members : Level.First
 }

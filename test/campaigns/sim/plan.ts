@@ -145,7 +145,7 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
     // Mostly so little that who was away for a moment needs a snapshot.
     logKeepBytes: Dice.of(seed, 'compaction').pick([0, 0, 1024, 4096, 1024 * 1024]),
     cacheBytes: dice.pick([0, 4096, 1024 * 1024]),
-    limits: limitsOf(dice),
+    limits: limitsOf(dice, options),
     tuning: tuningOf(seed),
     history: historyOf(seed),
     clients,
@@ -183,10 +183,12 @@ function changesClock({ name }: Pick<Fault, 'name'>): boolean {
   return name.startsWith('clock-')
 }
 
-function limitsOf(dice: Dice): KvLimits {
+function limitsOf(dice: Dice, options: PlanOptions): KvLimits {
   const shortTtl = { minSessionTtlMs: 500, defaultSessionTtlMs: dice.pick([1000, 3000]) }
   return Object.freeze({
     ...KV_LIMITS,
+    // So about two thirds of the holders' leases are long.
+    ...(hasLeases(options) && { longLeaseMs: 2000 }),
     ...(dice.chance(0.4) && shortTtl),
     ...(dice.chance(0.15) && { maxSessions: 2 + dice.below(2) }),
   })

@@ -60,6 +60,9 @@ const SILENCE_MS = 5500
 /** The time that one turn may take in the queue for a lock then, in milliseconds. */
 const TURN_MS = 1000
 
+/** A key with this TTL must expire within so many terms, although each is shorter than the TTL. Each counts for a second at least. */
+const RESTARTS = Object.freeze({ ttlMs: 4000, termMs: 2000, terms: 8 })
+
 /** How long a run may take at the most, in milliseconds of virtual time. */
 const LONGEST_MS = 240_000
 
@@ -91,6 +94,7 @@ class Run {
     this.#expectLocks()
     this.#expectService()
     this.#expectNoLease()
+    this.#expectExpiryDespiteElections()
     this.#expectResponses()
     this.#expectAgreement()
     this.#expectNews()
@@ -187,6 +191,34 @@ class Run {
     runMicrotasks()
     if (!this.#until(events.now + this.#leaseLimitMs, () => ledger.leased.size === 0))
       this.#world.broken('leases', `${ledger.leased.size} keys outlive their leases`)
+  }
+
+  /** A long lease expires even if no leader lasts as long as its TTL. */
+  #expectExpiryDespiteElections(): void {
+    const world = this.#world
+    const { events, holders, ledger, nodes } = world
+    if (holders.length === 0 || world.breach !== undefined) return
+    const isNewest = (): boolean => nodes.every((node) => node.replica?.view().featureLevel === NEWEST_LEVEL)
+    this.#until(events.now + RECOVERY_MS, isNewest)
+    let outcome: string | undefined
+    holders[0]!.putLast(RESTARTS.ttlMs).then(
+      () => (outcome = 'stored'),
+      (error: unknown) => (outcome = String(error)),
+    )
+    runMicrotasks()
+    this.#until(events.now + RECOVERY_MS, () => outcome !== undefined)
+    if (outcome !== 'stored') return world.broken('liveness', `no put is served when all is well: ${outcome}`)
+    for (let term = 0; term < RESTARTS.terms; term++) {
+      if (this.#until(events.now + RESTARTS.termMs, () => ledger.leased.size === 0)) return
+      const leader = world.node(world.leader ?? world.ids[0]!)
+      if (leader.crash(false)) leader.start()
+      runMicrotasks()
+      this.#expectLeader()
+    }
+    world.broken(
+      'leases',
+      `a key for ${RESTARTS.ttlMs} ms outlives ${RESTARTS.terms} terms of ${RESTARTS.termMs} ms`,
+    )
   }
 
   /** No router has lost a request. A client's own timeout would hide that. */

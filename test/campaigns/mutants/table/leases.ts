@@ -1,9 +1,35 @@
-import { tests, type Mutant } from '../mutant.ts'
+import { leaseSimulation, tests, type Mutant } from '../mutant.ts'
 
 const STATE = tests('kv/leases')
 
 /** Mistakes in leases. Each ends one early, or leaves a key behind. */
 export const LEASES: readonly Mutant[] = [
+  {
+    name: 'long-lease-renewed-without-the-log',
+    mistake:
+      'A leader acknowledges the renewal of a long lease without moving its stamp, so the next leader ends it early',
+    edits: [
+      {
+        file: 'src/replica/lease-keeper.ts',
+        find: `if (long.length > 0) this.#renew(`,
+        replace: `if (long.length < 0) this.#renew(`,
+      },
+    ],
+    caughtBy: leaseSimulation(),
+  },
+  {
+    name: 'long-lease-restarts-with-each-leader',
+    mistake:
+      'A new leader gives a long lease its full time again, so it never expires if leaders change often',
+    edits: [
+      {
+        file: 'src/replica/lease-keeper.ts',
+        find: `passed * (1 - CLOCK_DRIFT)`,
+        replace: `passed * (1 - CLOCK_DRIFT) * 0`,
+      },
+    ],
+    caughtBy: leaseSimulation(),
+  },
   {
     name: 'later-lease-of-the-same-id-expires',
     mistake:

@@ -73,11 +73,21 @@ export class LeaseHolder {
   async #putForATime(): Promise<void> {
     for (let number = 1; !this.#over; number++) {
       const ttlMs = Math.round(this.#dice.between(10, LONGEST_TTL_MS))
-      const key = `${APART}${this.name}-${number} for ${ttlMs} ms`
-      const end = this.#world.events.now + ttlMs / (1 + this.#world.plan.clockDrift)
-      this.#mayExpire.set(key, () => this.#world.events.now >= end)
-      await this.#try(() => this.#client.put(key, key, { ttlMs }))
+      await this.#try(() => this.#putFor(`${number}`, ttlMs))
     }
+  }
+
+  #putFor(name: string, ttlMs: number, client = this.#client): Promise<unknown> {
+    const key = `${APART}${this.name}-${name} for ${ttlMs} ms`
+    const end = this.#world.events.now + ttlMs / (1 + this.#world.plan.clockDrift)
+    this.#mayExpire.set(key, () => this.#world.events.now >= end)
+    return client.put(key, key, { ttlMs })
+  }
+
+  /** After `end`: puts one more key that expires. Resolves once it is stored. */
+  async putLast(ttlMs: number): Promise<void> {
+    const client = libraryIn(this.#process, this.#world, this.#world.ids, this.#dice)
+    await this.#putFor('last', ttlMs, client).finally(() => client.close())
   }
 
   /** Whatever fails, goes on after a while. */

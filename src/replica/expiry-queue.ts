@@ -1,0 +1,51 @@
+import type { HeldLease } from '../kv/types.ts'
+
+/** Leases by the time at which they expire: a binary heap. A new queue ignores what an earlier one has noted in the leases. */
+export class ExpiryQueue {
+  readonly #heap: HeldLease[] = []
+
+  /** The lease that expires next. */
+  get first(): HeldLease | undefined {
+    return this.#heap[0]
+  }
+
+  has(lease: HeldLease): boolean {
+    return this.#heap[lease.queuePosition] === lease
+  }
+
+  /** Adds a lease, or moves it. */
+  set(lease: HeldLease, endsAt: number): void {
+    lease.endsAt = endsAt
+    this.#sift(lease, this.has(lease) ? lease.queuePosition : this.#heap.push(lease) - 1)
+  }
+
+  delete(lease: HeldLease): void {
+    if (!this.has(lease)) return
+    const last = this.#heap.pop()!
+    if (last !== lease) this.#sift(last, lease.queuePosition)
+  }
+
+  /** Moves a lease up or down from a position, to where it belongs. */
+  #sift(lease: HeldLease, from: number): void {
+    const heap = this.#heap
+    let at = from
+    while (at > 0) {
+      const parent = (at - 1) >> 1
+      if (heap[parent]!.endsAt <= lease.endsAt) break
+      this.#place(heap[parent]!, at)
+      at = parent
+    }
+    for (let child = 2 * at + 1; child < heap.length; child = 2 * at + 1) {
+      if (child + 1 < heap.length && heap[child + 1]!.endsAt < heap[child]!.endsAt) child++
+      if (heap[child]!.endsAt >= lease.endsAt) break
+      this.#place(heap[child]!, at)
+      at = child
+    }
+    this.#place(lease, at)
+  }
+
+  #place(lease: HeldLease, at: number): void {
+    this.#heap[at] = lease
+    lease.queuePosition = at
+  }
+}
