@@ -129,6 +129,23 @@ tests:
               summary: The disk of n1 has not finished a write for ten seconds
               description: Look at the kernel's log, and replace the node if its disk has failed.
 
+  - name: a cache fills the table of leases
+    interval: 1m
+    input_series:
+      - series: balsa_leases{job="balsa",instance="n1"}
+        values: 390000x9 410000x10
+      - series: balsa_leases_limit{job="balsa",instance="n1"}
+        values: 500000x20
+    alert_rule_test:
+      - { alertname: BalsaNearLeaseLimit, eval_time: 9m, exp_alerts: [] }
+      - alertname: BalsaNearLeaseLimit
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: balsa }
+            exp_annotations:
+              summary: balsa uses 80% or more of its leases
+              description: At the limit, new keys with a TTL are refused. Shorten TTLs, or let keys share leases.
+
   - name: syncs become slow
     interval: 1m
     input_series:

@@ -64,6 +64,14 @@ groups:
           summary: 'The disk of {{ $labels.instance }} will be full within four hours'
           description: Enlarge the disk, delete keys, or keep less history.
 
+      - alert: BalsaNearLeaseLimit
+        expr: max by (job) (balsa_leases / balsa_leases_limit) >= 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.job }} uses 80% or more of its leases'
+          description: At the limit, new keys with a TTL are refused. Shorten TTLs, or let keys share leases.
+
       - alert: BalsaFollowerLags
         expr: balsa_raft_follower_lag_entries > 10000
         for: 5m

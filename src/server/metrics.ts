@@ -1,6 +1,7 @@
 import { monitorEventLoopDelay, performance } from 'node:perf_hooks'
 import { Registry, type Metric } from 'prom-client'
 import { DURATION_BOUNDS_MS, type Durations } from '../clock.ts'
+import { KV_LIMITS } from '../kv/limits.ts'
 import { isArchiveFailing, isStandbyFailing, isStandbyLate, lagBehind } from '../overview.ts'
 import type { DiskStatus } from '../replica/health/disk-space.ts'
 import type { Replica, ReplicaView } from '../replica/replica.ts'
@@ -367,6 +368,12 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     type: 'gauge',
     help: 'Active leases',
     read: ({ view }) => view.leases,
+  },
+  {
+    name: 'balsa_leases_limit',
+    type: 'gauge',
+    help: 'Leases at which new expiring keys are refused',
+    read: () => KV_LIMITS.maxLeases,
   },
   {
     name: 'balsa_watches',
