@@ -1,4 +1,5 @@
 import type { PackageDefinition } from '@grpc/proto-loader'
+import { Turns } from '../rpc/turns.ts'
 import type { UnaryHandler } from '../rpc/unary-call.ts'
 import type { Callers } from '../services/callers.ts'
 import type { Router } from '../services/router.ts'
@@ -89,11 +90,12 @@ export function etcdServices({
   handlers.set(Range!.path, plainGets(node, handlers.get(Range!.path)!))
   handlers.set(Put!.path, plainPuts(node, handlers.get(Put!.path)!))
   const form = etcdNews(node)
+  const turns = new Turns(node.clock)
   const snapshot = methodsOf(protos, 'etcdserverpb.Maintenance').Snapshot!
   const streams: [Method, (stream: EtcdStream, method: Method) => void][] = [
     [
       methodsOf(protos, 'etcdserverpb.Watch').Watch!,
-      (stream, method) => stream.hear(new WatchStream({ node, callers: users, method, form }, stream)),
+      (stream, method) => stream.hear(new WatchStream({ node, callers: users, method, form, turns }, stream)),
     ],
     [
       methodsOf(protos, 'etcdserverpb.Lease').LeaseKeepAlive!,

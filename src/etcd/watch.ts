@@ -2,6 +2,7 @@ import type { Timer } from '../clock.ts'
 import type { IncomingListener } from '../rpc/message-stream.ts'
 import { needsLeader } from '../rpc/caller-headers.ts'
 import { statusName } from '../rpc/status.ts'
+import type { Turns } from '../rpc/turns.ts'
 import type { Callers } from '../services/callers.ts'
 import { errorOf, errors, type EtcdError } from './errors.ts'
 import { type WatchCreateRequest, type WatchRequest, type Method, writeKeyValue } from './messages.ts'
@@ -10,8 +11,7 @@ import { keyRangeOf, uint } from './kv/ranges.ts'
 import { isNamed } from './store.ts'
 import { encoded, statusOf, type EtcdStream } from './calls.ts'
 import type { NewsForm } from '../watch/events.ts'
-import type { WatchSink } from '../watch/live-watchers.ts'
-import type { OpenWatch } from '../watch/watches.ts'
+import type { OpenWatch, WatchSink } from '../watch/watches.ts'
 import { Writer, NO_BYTES, bytesFieldSize } from '../wire/protobuf.ts'
 import type { KeyRange } from '../wire/range.ts'
 import { keyEntrySize } from '../wire/reads.ts'
@@ -32,7 +32,13 @@ const CHECK_MS = 500
 /** Nothing more is sent to the watches of a stream while this much waits for its client, in bytes. */
 const MOST_UNSENT_BYTES = 4 * 1024 * 1024
 
+/** A stream is paused while this many of its requests wait, or this many bytes of them. */
+const MAX_WAITING_REQUESTS = 64
+const MAX_WAITING_BYTES = 64 * 1024
+
 export interface WatchParts {
+  /** Requests are handled outside the turn in which they arrive, so they need turns of their own. */
+  readonly turns: Pick<Turns, 'result'>
   readonly node: EtcdNode
   readonly callers: Pick<Callers, 'userOf' | 'expiryOf'>
   readonly method: Method
@@ -48,6 +54,8 @@ export class WatchStream implements IncomingListener {
   #isClosed = false
   /** Requests are handled one after the other: to find out who asks may take a while. */
   #last: Promise<void> = Promise.resolve()
+  #waiting = 0
+  #waitingBytes = 0
   #wantsProgress = false
   /** The revision of the store when progress was last asked for. */
   #wantedRevision = 0
@@ -67,9 +75,16 @@ export class WatchStream implements IncomingListener {
   }
 
   message(bytes: Uint8Array): void {
+    this.#waiting++
+    this.#waitingBytes += bytes.length
+    const isBusy = this.#waiting >= MAX_WAITING_REQUESTS || this.#waitingBytes >= MAX_WAITING_BYTES
     // Each request has an answer.
-    if (this.#isCongested()) this.#stream.pause()
-    this.#last = this.#last.then(() => this.#handle(bytes)).catch((error: unknown) => this.#fail(error))
+    if (this.#isCongested() || isBusy) this.#stream.pause()
+    this.#last = this.#last.then(async () => {
+      await this.#handle(bytes).catch((error: unknown) => this.#fail(error))
+      this.#waitingBytes -= bytes.length
+      if (--this.#waiting === 0 && !this.#isCongested()) this.#stream.resume()
+    })
   }
 
   left(): void {
@@ -80,7 +95,7 @@ export class WatchStream implements IncomingListener {
     // There may be thousands of watches, and this is called often.
     if (!this.#wasCongested || this.#isCongested()) return
     this.#wasCongested = false
-    this.#stream.resume()
+    if (this.#waiting === 0) this.#stream.resume()
     for (const watcher of this.#watchers.values()) watcher.drained()
   }
 
@@ -102,18 +117,23 @@ export class WatchStream implements IncomingListener {
 
   async #handle(bytes: Uint8Array): Promise<void> {
     if (this.#isClosed) return
-    const request = this.#parts.method.requestDeserialize(bytes as Buffer) as WatchRequest
-    if (request.create_request) await this.#create(request.create_request)
-    else if (request.cancel_request) this.#cancel(request.cancel_request.watch_id)
-    else if (request.progress_request) this.#progress()
+    const { node, callers, method, turns } = this.#parts
+    const { connection } = this.#stream
+    const create = await turns.result(connection, () => {
+      const request = method.requestDeserialize(bytes as Buffer) as WatchRequest
+      if (request.cancel_request && !request.create_request) this.#cancel(request.cancel_request.watch_id)
+      else if (request.progress_request && !request.create_request) this.#progress()
+      return request.create_request
+    })
+    if (!create) return
+    await node.whenServing()
+    const user = await callers.userOf(this.#stream)
+    await turns.result(connection, () => this.#create(create, user))
   }
 
-  async #create(request: WatchCreateRequest): Promise<void> {
+  #create(request: WatchCreateRequest, user: string | undefined): void {
     const { node, callers, form, method } = this.#parts
-    await node.whenServing()
     const range = keyRangeOf(request.key.length > 0 ? request : { ...request, key: Buffer.alloc(1) })
-    const asked = callers.userOf(this.#stream)
-    const user = asked instanceof Promise ? await asked : asked
     if (this.#isClosed) return
     const refusal = node.replica.machine.rights.refusalOf(user, { read: [range], write: [] })
     if (refusal !== undefined) return this.#refuse(inGo(errorOf(refusal, isNamed(this.#stream))))
@@ -122,6 +142,8 @@ export class WatchStream implements IncomingListener {
       return this.#refuse('mvcc: watcher range is empty')
     if (this.#watchers.has(request.watch_id) && request.watch_id !== '0')
       return this.#refuse('mvcc: duplicate watch ID provided on the WatchStream')
+    const full = node.replica.watches.refusalOf(this.#stream.connection, range)
+    if (full !== undefined) return this.#refuse(full.message)
     const id = request.watch_id === '0' ? this.#freeId() : request.watch_id
     this.#send({ watch_id: id, created: true })
     const expiresAtMs = callers.expiryOf(this.#stream, Infinity)
@@ -238,6 +260,9 @@ function inGo({ code, message }: EtcdError): string {
 /** Larger responses are sent in fragments to those clients who want that, in bytes. */
 const FRAGMENT_BYTES = 1_500_000
 
+/** Events of this size are shared between the watches that get them instead of being copied, in bytes. */
+const SHARED_BYTES = 4096
+
 /** A watch ends if the changes of one revision have more bytes. Only a very large deletion has so many. */
 const MOST_HELD_BYTES = 128 * 1024 * 1024
 
@@ -327,6 +352,10 @@ export class Watcher implements WatchSink<EtcdNews> {
 
   // ---- the way to the client ----
 
+  get connection(): unknown {
+    return this.#parts.stream.connection
+  }
+
   get congested(): boolean {
     return this.#parts.isCongested()
   }
@@ -395,12 +424,19 @@ export class Watcher implements WatchSink<EtcdNews> {
 
   #sendSome(events: readonly Uint8Array[], revision: number, isFragment: boolean): void {
     const { id, node, stream } = this.#parts
-    const writer = new Writer(events.reduce((sum, { length }) => sum + length, 64))
+    const parts: Uint8Array[] = []
+    let writer = new Writer(64)
     node.writeHeader(writer, revision)
     writer.raw(id)
     writer.optionalBool(7, isFragment)
-    for (const bytes of events) writer.raw(bytes)
-    stream.send(writer.finish())
+    for (const bytes of events) {
+      if (bytes.length < SHARED_BYTES) writer.raw(bytes)
+      else {
+        parts.push(writer.finish(), bytes)
+        writer = new Writer(0)
+      }
+    }
+    stream.send(parts.length === 0 ? writer.finish() : [...parts, writer.finish()])
   }
 }
 

@@ -32,6 +32,13 @@ export class Turns {
     if (this.#spentMs >= TURN_MS) this.#clock.soon(this.#next)
   }
 
+  /** Like `run`, and resolves to what `work` returns, or rejects with what it throws. */
+  result<Result>(connection: unknown, work: () => Result): Promise<Result> {
+    return new Promise((resolve) => {
+      this.run(connection, () => resolve(new Promise((done) => done(work()))))
+    })
+  }
+
   /** Returns the listener for a socket's data, which passes it to `receive` in order and in its turns. */
   reader(socket: Duplex, receive: (bytes: Buffer) => void): (bytes: Buffer) => void {
     let waitingBytes = 0

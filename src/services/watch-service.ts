@@ -1,8 +1,8 @@
 import { rangeProblem, type RequestLimits } from '../replica/store.ts'
 import type { IncomingListener, IncomingStream, StreamHandler } from '../rpc/message-stream.ts'
 import { status } from '../rpc/status.ts'
-import type { WatchSink } from '../watch/live-watchers.ts'
-import type { OpenWatch, Watches } from '../watch/watches.ts'
+import { ENCODED_NEWS } from '../watch/events.ts'
+import type { OpenWatch, Watches, WatchSink } from '../watch/watches.ts'
 import { WireError } from '../wire/protobuf.ts'
 import { type ErrorDetail, refusal } from '../wire/error-detail.ts'
 import type { ClusterIds } from '../wire/types.ts'
@@ -63,7 +63,12 @@ class WatchStream implements IncomingListener, WatchSink {
     this.user = user instanceof Promise ? await user : user
     this.#expiresAtMs = callers.expiryOf(this.#client)
     if (this.#isClosed || !this.#introduce(request.clusterId)) return
-    this.#watch = watches.open(request, this)
+    const error = watches.refusalOf(this.connection, request)
+    if (error === undefined) this.#watch = watches.open(request, this)
+    else {
+      this.#client.send(ENCODED_NEWS.farewell(error))
+      this.#client.end()
+    }
   }
 
   /** If the client follows a cluster, names that of this node. Returns false if it is another one: then the client was refused. */
@@ -93,6 +98,10 @@ class WatchStream implements IncomingListener, WatchSink {
   }
 
   // ---- the way to the client ----
+
+  get connection(): unknown {
+    return this.#client.connection
+  }
 
   get congested(): boolean {
     return this.#client.unsentBytes > MOST_UNSENT_BYTES || this.#client.congested

@@ -1,32 +1,6 @@
-import { entryOf, leaseOf } from '../kv/rows/change.ts'
-import type { ChangeRead, StateMachine, TakeChange } from '../kv/types.ts'
 import { Writer } from '../wire/protobuf.ts'
-import type { KeyEntry } from '../wire/types.ts'
 import { type WatchEvent, watchResponse, writeWatchEvent } from '../wire/watch.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
-
-/** Takes a change as an event. `previous` reads what it replaced, for those who want it. Both are good until it returns. */
-export type TakeEvent = (event: WatchEvent, previous: () => KeyEntry | undefined) => void
-
-/**
- * Reads the next changes of a cursor, of about `maxBytes` and from before revision `before`. Returns whether there are more now.
- * Throws DamagedDataError.
- */
-export function readEvents(
-  machine: StateMachine,
-  cursor: ChangeRead,
-  maxBytes: number,
-  take: TakeEvent,
-  before?: number,
-): boolean {
-  const takeChange: TakeChange = (change, place) => {
-    take({ entry: entryOf(change), previous: undefined, lease: leaseOf(change) }, () => {
-      const old = machine.replacedAt(place)
-      return old?.value === undefined ? undefined : entryOf(old)
-    })
-  }
-  return cursor.advance(maxBytes, takeChange, before)
-}
 
 /** The form of the messages that a watcher gets. One is made for all who watch the same in the same form. */
 export interface NewsForm<Message> {

@@ -1,27 +1,19 @@
 import type { Clock, Timer } from '../clock.ts'
 import { notInherited } from '../kv/history/past.ts'
-import type { ChangeRead, StateMachine } from '../kv/types.ts'
+import type { StateMachine } from '../kv/types.ts'
 import type { Rights } from '../kv/rights.ts'
 import { type ErrorDetail, refusal } from '../wire/error-detail.ts'
+import type { KeyRange } from '../wire/range.ts'
 import type { WatchRequest } from '../wire/watch.ts'
-import { ENCODED_NEWS, News, type NewsForm, progress, readEvents, type TakeEvent } from './events.ts'
-import {
-  isWithin,
-  type LiveWatcher,
-  LiveWatchers,
-  groupOf,
-  type WatchPlace,
-  type WatchSink,
-} from './live-watchers.ts'
+import { ENCODED_NEWS, type NewsForm, progress } from './events.ts'
+import { comparePlaces, type Deliver, type Member, Pass, type WatchPlace } from './pass.ts'
+import { WatchQuota } from './quota.ts'
+import { NEXT_TURN, type Steps, Task } from './task.ts'
 
-/** A watcher that is behind reads about this many bytes of changes before the next one has its turn. */
-const PIECE_BYTES = 256 * 1024
-/** A piece ends at a multiple of this revision at the latest. So watchers that fell behind at different places share the next ones. */
-const PIECE_REVISIONS = 512
-/** The number of pieces that are kept for others that are behind. */
-const MOST_PIECES = 16
-/** Watchers that are behind hold up other work for this long, in milliseconds. */
-const TURN_MS = 2
+/** A step of the live watchers reads about this many bytes. More than that is new only after a large deletion. */
+const LIVE_STEP_BYTES = 4 * 1024 * 1024
+/** The same for watchers that are behind. */
+const CATCH_UP_STEP_BYTES = 256 * 1024
 
 /** A watcher without news is told this often how far the node is, in milliseconds. */
 export const PROGRESS_MS = 2000
@@ -30,6 +22,8 @@ export interface WatchesParts {
   /** The state machine in force. A snapshot replaces it. */
   readonly state: { readonly machine: StateMachine }
   readonly clock: Clock
+  /** The limit for `refusalOf`. Default: none. */
+  readonly maxWatches?: number | undefined
   /** True if this node knows a leader, so that it would hear of changes. */
   isCurrent(): boolean
   /** False if this node lacks the cluster's data, or was removed. Then watches end, and their clients use another node. */
@@ -38,27 +32,32 @@ export interface WatchesParts {
   failed(error: unknown): void
 }
 
-/**
- * `live`: it has everything, and gets news as it comes. `behind`: it reads changes that are stored. `stalled`: its client does not
- * read. `early`: the node has not applied yet what it waits for, or the live ones do not have everything yet.
- */
-type Stage = 'live' | 'behind' | 'stalled' | 'early' | 'closed'
-
-interface Watcher extends LiveWatcher {
-  stage: Stage
-  /** The place of the next change to send, unless it is live. */
-  from: WatchPlace
-  /** It leads there while the watcher is behind. */
-  cursor: ChangeRead | undefined
+/** The way to a watcher. */
+export interface WatchSink<Message = Uint8Array> {
+  /** The user who watches, as far as this node knows. See `Reply`. */
+  readonly user: string | undefined
+  /** The connection against which the watch counts. */
+  readonly connection?: unknown
+  /** True if the client has left much unread. Then nothing more is sent for a while. */
+  readonly congested: boolean
+  send(message: Message): void
+  /** Ends the watch, after all messages that were sent. */
+  end(): void
 }
 
-/** Some stored changes, encoded for all who want the same. */
-interface Piece {
-  readonly messages: readonly unknown[]
-  /** The place after the last change in it. */
-  readonly end: WatchPlace
-  /** True if there were more changes after it. */
-  readonly isFull: boolean
+interface Watcher extends Member {
+  readonly sink: WatchSink<unknown>
+  /** Undefined while its client does not read, and until it has been placed. */
+  pass: Pass<Watcher> | undefined
+  /** The place of the next change to send, unless it is in a pass. */
+  from: WatchPlace
+  /** The revision that its last message has named; -1 before the first. */
+  told: number
+  /** It had no news since the last round of progress. */
+  isQuiet: boolean
+  isClosed: boolean
+  /** The permissions that it was last checked against. */
+  rights: Rights | undefined
 }
 
 /** A watch, as its service sees it. */
@@ -72,34 +71,50 @@ export interface OpenWatch {
 }
 
 /**
- * All watches of a node. One that is not up to date reads the stored changes at its own pace, and then joins the live ones. So a
- * slow watcher holds up nobody, and nothing is kept in memory for it. If it falls behind the compaction, it is told.
+ * All watches of a node. Those at the same place in the history share a pass over it. A pass that reaches another merges with
+ * it, and in the end with the live one, which gets changes as they are applied. A watcher whose client does not read drops out,
+ * and later resumes from the stored changes. So it holds up nobody, and nothing is kept in memory for it. If it falls behind the
+ * compaction, it is told.
  *
  * Every message says up to which revision everything was sent. That goes the same way as the events, so it cannot overtake
  * them.
  */
 export class Watches {
   readonly #parts: WatchesParts
+  readonly #quota: WatchQuota
   readonly #open = new Set<Watcher>()
-  readonly #live = new LiveWatchers<Watcher>()
-  readonly #behind = new Set<Watcher>()
-  readonly #early = new Set<Watcher>()
-  readonly #pieces = new Map<string, Piece>()
-  #scheduled = false
-  /** The news for the live ones takes several turns. */
-  #isTelling = false
+  /** These have to join a pass, or to leave theirs because they are closed. One connection can bring many thousands. */
+  readonly #moving = new Set<Watcher>()
+  #live: Pass<Watcher> | undefined
+  /** The other passes, ordered by place. Those after the live one wait for it. */
+  readonly #passes: Pass<Watcher>[] = []
+  readonly #tasks: Readonly<Record<'live' | 'catchUp' | 'move' | 'rights' | 'progress', Task>>
+  #catchUpSteps = 0
   #timer: Timer | undefined
-  /** All who watch have these. */
   #rights: Rights
 
   constructor(parts: WatchesParts) {
     this.#parts = parts
+    this.#quota = new WatchQuota(parts.maxWatches ?? Infinity)
     this.#rights = parts.state.machine.rights
+    const task = (job: () => Steps): Task => new Task(parts.clock, job, (error) => parts.failed(error))
+    this.#tasks = {
+      live: task(() => this.#tellLive()),
+      catchUp: task(() => this.#catchUp()),
+      move: task(() => this.#move()),
+      rights: task(() => this.#checkRights()),
+      progress: task(() => this.#tellProgress()),
+    }
   }
 
   /** The number of watches. */
   get size(): number {
     return this.#open.size
+  }
+
+  /** The reason why there is no room for another watch of a connection; undefined if there is. */
+  refusalOf(connection: unknown, range: KeyRange): ErrorDetail | undefined {
+    return this.#quota.refusalOf(connection, range)
   }
 
   /** Begins a watch. @param form Default: messages of type WatchResponse, encoded */
@@ -109,80 +124,47 @@ export class Watches {
     const { machine } = this.#parts.state
     const next = request.revision === 0 ? machine.revision + 1 : request.revision
     const watcher: Watcher = {
-      name: groupOf(request, form),
       request,
       form,
       sink,
-      stage: 'behind',
+      pass: undefined,
       from: { next, shown: 0 },
-      cursor: undefined,
+      told: -1,
+      isQuiet: true,
+      isClosed: false,
+      rights: undefined,
     }
     this.#open.add(watcher)
+    this.#quota.count(sink.connection, request, 1)
     if (!this.#parts.mayServe()) this.#end(watcher)
-    else if (!this.#dismiss(watcher, true)) this.#fallBehind(watcher)
-    this.#timer ??= this.#parts.clock.after(PROGRESS_MS, this.#tellProgress)
-    const live = this.#live
+    else if (this.#mayHear(watcher)) this.#resume(watcher)
+    this.#timer ??= this.#parts.clock.after(PROGRESS_MS, this.#tick)
     const { state } = this.#parts
+    const live = (): Pass<Watcher> | undefined => this.#live
     return {
       get isLive() {
-        return watcher.stage === 'live' && live.isThrough(state.machine)
+        const { pass, isClosed } = watcher
+        return !isClosed && pass !== undefined && pass === live() && pass.sentUpTo >= state.machine.revision
       },
-      drained: () => this.#goOn(watcher),
+      drained: () => this.#drained(watcher),
       close: () => this.#forget(watcher),
     }
   }
 
   /** Entries were applied. */
   applied(): void {
-    const { machine } = this.#parts.state
-    this.#checkRights()
-    for (const watcher of this.#early)
-      if (watcher.from.next <= machine.revision + 1) this.#fallBehind(watcher)
-    if (!this.#isTelling) this.#tellLive()
-  }
-
-  /** Sends the news to those who are live. After a large deletion, that takes several turns. */
-  readonly #tellLive = (): void => {
-    const { machine } = this.#parts.state
-    // Meanwhile, the rest may have been compacted, and even be gone. A standby's new copy skips changes, too.
-    const mayBeLost = this.#isTelling || this.#live.next <= machine.mirroring.sparseUpTo
-    if (mayBeLost && this.#live.next <= machine.compactedRevision) {
-      this.#isTelling = false
-      this.#endLive()
-      return
+    const { rights } = this.#parts.state.machine
+    if (rights !== this.#rights) {
+      this.#rights = rights
+      this.#tasks.rights.run()
     }
-    try {
-      this.#live.pass(machine, (watcher, from) => {
-        this.#live.leave(watcher)
-        watcher.stage = 'stalled'
-        watcher.from = from
-      })
-    } catch (error) {
-      this.#parts.failed(error)
-      return
-    }
-    const wasTelling = this.#isTelling
-    this.#isTelling = !this.#live.isThrough(machine)
-    if (this.#isTelling) this.#parts.clock.soon(this.#tellLive)
-    // They have waited for this, to be live, too.
-    else if (wasTelling) for (const watcher of this.#early) this.#fallBehind(watcher)
-  }
-
-  /** None is live any more: all go on from where they are. */
-  #endLive(): void {
-    const { watchers, from } = this.#live.clear()
-    for (const watcher of watchers) {
-      watcher.from = from
-      this.#fallBehind(watcher)
-    }
-    for (const watcher of this.#early) this.#fallBehind(watcher)
+    if (this.#live !== undefined) this.#tasks.live.run()
+    else if (this.#passes.length > 0) this.#wakePasses()
   }
 
   /** A snapshot has replaced the state. */
   stateReplaced(): void {
-    this.#checkRights()
-    this.#endLive()
-    for (const watcher of this.#open) watcher.cursor = undefined
+    this.applied()
   }
 
   /** Ends all watches, because the node stops. Their clients go on at another one. */
@@ -191,154 +173,249 @@ export class Watches {
     for (const watcher of this.#open) this.#end(watcher)
   }
 
+  // ---- single watchers ----
+
+  readonly #deliver: Deliver<Watcher> = (watcher, messages, from, upTo) => {
+    if (!this.#mayHear(watcher)) return
+    if (watcher.sink.congested) return this.#stall(watcher, from)
+    watcher.told = upTo
+    watcher.isQuiet = false
+    for (const message of messages) watcher.sink.send(message)
+  }
+
+  /**
+   * False if a watch is closed, or ends now because its user may not read its range. Whoever began to watch before there were
+   * users may have a name by now: its client comes again, and says so.
+   */
+  #mayHear(watcher: Watcher): boolean {
+    const { rights } = this.#parts.state.machine
+    if (watcher.isClosed || watcher.rights === rights) return !watcher.isClosed
+    const { request, sink, form } = watcher
+    const isNew = watcher.rights === undefined
+    watcher.rights = rights
+    const refusal = rights.refusalOf(sink.user, { read: [request], write: [] })
+    if (refusal === undefined) return true
+    if (isNew || sink.user !== undefined) sink.send(form.farewell(refusal))
+    this.#end(watcher)
+    return false
+  }
+
+  #stall(watcher: Watcher, from: WatchPlace): void {
+    this.#transfer(watcher, undefined)
+    watcher.from = from
+  }
+
+  #drained(watcher: Watcher): void {
+    if (watcher.pass === undefined && !watcher.isClosed && !watcher.sink.congested) this.#resume(watcher)
+  }
+
+  #resume(watcher: Watcher): void {
+    this.#moving.add(watcher)
+    this.#tasks.move.schedule()
+  }
+
   #end(watcher: Watcher): void {
     watcher.sink.end()
     this.#forget(watcher)
   }
 
-  /** Tells those without news that there was none. A node that knows no leader is silent, so that they go elsewhere. */
-  readonly #tellProgress = (): void => {
+  #forget(watcher: Watcher): void {
+    if (watcher.isClosed) return
+    watcher.isClosed = true
+    this.#open.delete(watcher)
+    this.#quota.count(watcher.sink.connection, watcher.request, -1)
+    this.#resume(watcher)
+  }
+
+  #transfer(watcher: Watcher, to: Pass<Watcher> | undefined): void {
+    const { pass } = watcher
+    watcher.pass = to
+    to?.join(watcher)
+    pass?.leave(watcher)
+    if (pass?.size !== 0) return
+    if (pass !== this.#live) return this.#removePass(pass)
+    this.#live = undefined
+    this.#wakePasses()
+  }
+
+  *#move(): Steps {
+    for (const watcher of this.#moving) {
+      this.#moving.delete(watcher)
+      if (watcher.isClosed) this.#transfer(watcher, undefined)
+      else if (watcher.pass === undefined) this.#place(watcher)
+      yield
+    }
+  }
+
+  #place(watcher: Watcher): void {
+    const { from } = watcher
+    if (comparePlaces(from, this.#head) === 0 && lostChanges(from.next, this.#parts.state.machine) === undefined)
+      return this.#goLive(watcher, progress(from.next - 1))
+    this.#transfer(watcher, this.#passAt(from) ?? this.#addPass(new Pass(from)))
+    this.#wakePasses()
+  }
+
+  // ---- the live pass ----
+
+  /** The place at which a watcher can become live. */
+  get #head(): WatchPlace {
+    return this.#live?.place ?? { next: this.#parts.state.machine.revision + 1, shown: 0 }
+  }
+
+  /** Adds a watcher that is at the head to the live ones, and tells it so. */
+  #goLive(watcher: Watcher, messageIn: (form: NewsForm<unknown>) => unknown): void {
+    const head = this.#head
+    if (this.#live === undefined) {
+      this.#live = new Pass(head)
+      // Now, because the next entries may both make changes and compact them.
+      this.#live.seek(this.#parts.state.machine)
+    }
+    this.#transfer(watcher, this.#live)
+    if (watcher.told < head.next - 1) this.#deliver(watcher, [messageIn(watcher.form)], head, head.next - 1)
+  }
+
+  *#tellLive(): Steps {
+    for (let isLate = false; this.#live !== undefined; isLate = true) {
+      const live = this.#live
+      const { machine } = this.#parts.state
+      const { next } = live.place
+      // Since an earlier turn, the rest may have been compacted, and even be gone. A standby's new copy skips changes, too.
+      const mayBeLost = isLate || next <= machine.mirroring.sparseUpTo
+      if (!live.reads(machine) || (mayBeLost && next <= machine.compactedRevision)) {
+        this.#live = undefined
+        this.#addPass(live)
+      } else if (next <= machine.revision) {
+        yield* live.step(machine, { maxBytes: LIVE_STEP_BYTES }, this.#deliver)
+        if (live.place.next > this.#parts.state.machine.revision) continue
+        this.#wakePasses()
+        yield NEXT_TURN
+      } else break
+    }
+    this.#wakePasses()
+  }
+
+  // ---- passes that are behind ----
+
+  #wakePasses(): void {
+    const first = this.#passes[0]
+    if (first !== undefined && comparePlaces(first.place, this.#head) <= 0) this.#tasks.catchUp.schedule()
+  }
+
+  *#catchUp(): Steps {
+    for (let pass = this.#nextPass(); pass !== undefined; pass = this.#nextPass()) {
+      this.#removePass(pass)
+      const other = this.#passAt(pass.place)
+      if (other !== undefined) {
+        this.#removePass(other)
+        const [small, large] = pass.size < other.size ? [pass, other] : [other, pass]
+        for (const watcher of small.watchers()) yield this.#transfer(watcher, large)
+        pass = large
+      }
+      yield* this.#advance(pass)
+      if (pass.size > 0) this.#addPass(pass)
+      yield true
+    }
+  }
+
+  /**
+   * The pass that is furthest behind gets every other step, and collects the others on its way. So all of them together cost at
+   * most two passes over the history. The remaining steps go to the one that is nearly done, and to any, so that none starves.
+   */
+  #nextPass(): Pass<Watcher> | undefined {
+    const { next, shown } = this.#head
+    const ready = this.#indexOf({ next, shown: shown + 1 })
+    if (ready === 0) return undefined
+    const step = this.#catchUpSteps++
+    if (step % 2 === 0) return this.#passes[0]
+    return this.#passes[step % 4 === 1 ? ready - 1 : (step >>> 2) % ready]
+  }
+
+  /** Takes one step, and makes the watchers live if they have reached the head. */
+  *#advance(pass: Pass<Watcher>): Steps {
+    const { machine } = this.#parts.state
+    const { next } = pass.place
+    const lost = lostChanges(next, machine)
+    if (lost !== undefined) {
+      for (const watcher of pass.watchers()) {
+        if (this.#mayHear(watcher)) {
+          watcher.sink.send(watcher.form.farewell(lost))
+          this.#end(watcher)
+        }
+        yield this.#transfer(watcher, undefined)
+      }
+      return
+    }
+    if (comparePlaces(pass.place, this.#head) < 0) {
+      const ahead = this.#passes[this.#indexOf({ next: next + 1, shown: 0 })]
+      const before = Math.min(ahead?.place.next ?? Infinity, this.#tasks.live.isRunning ? this.#head.next : Infinity)
+      const first = machine.compactedRevision > 0 ? machine.compactedRevision + 1 : 0
+      yield* pass.step(machine, { maxBytes: CATCH_UP_STEP_BYTES, before, first }, this.#deliver)
+    }
+    const messageIn = progress(pass.place.next - 1)
+    for (const watcher of pass.watchers()) {
+      // The head can move at every yield.
+      if (comparePlaces(pass.place, this.#head) !== 0) return
+      yield this.#goLive(watcher, messageIn)
+    }
+  }
+
+  /** The index of the first pass that is not before a place. */
+  #indexOf(place: WatchPlace): number {
+    let [low, high] = [0, this.#passes.length]
+    while (low < high) {
+      const middle = (low + high) >>> 1
+      if (comparePlaces(this.#passes[middle]!.place, place) < 0) low = middle + 1
+      else high = middle
+    }
+    return low
+  }
+
+  #passAt(place: WatchPlace): Pass<Watcher> | undefined {
+    const pass = this.#passes[this.#indexOf(place)]
+    return pass !== undefined && comparePlaces(pass.place, place) === 0 ? pass : undefined
+  }
+
+  #addPass(pass: Pass<Watcher>): Pass<Watcher> {
+    this.#passes.splice(this.#indexOf(pass.place), 0, pass)
+    return pass
+  }
+
+  #removePass(pass: Pass<Watcher>): void {
+    const passes = this.#passes
+    for (let at = this.#indexOf(pass.place); passes[at]?.place.next === pass.place.next; at++)
+      if (passes[at] === pass) return void passes.splice(at, 1)
+  }
+
+  // ---- rounds over all watchers ----
+
+  /** Ends the watches that have lost their permission. Until this reaches one, `#deliver` checks it. */
+  *#checkRights(): Steps {
+    for (const watcher of this.#open) yield void this.#mayHear(watcher)
+  }
+
+  readonly #tick = (): void => {
     this.#timer = undefined
-    this.#pieces.clear()
     if (!this.#parts.mayServe()) this.close()
     if (this.#open.size === 0) return
-    this.#timer = this.#parts.clock.after(PROGRESS_MS, this.#tellProgress)
-    // The client may always have other answers waiting. That must not hold up a watch for good.
-    for (const watcher of this.#open) this.#goOn(watcher)
-    if (!this.#parts.isCurrent()) return
-    this.#live.tellQuiet()
-    const messageIn = progress(this.#parts.state.machine.revision)
-    for (const { sink, form } of this.#early) sink.send(messageIn(form))
+    this.#timer = this.#parts.clock.after(PROGRESS_MS, this.#tick)
+    this.#tasks.progress.run()
   }
 
-  /** Users may have lost rights. Those who watch without a right hear nothing of what was applied since. */
-  #checkRights(): void {
-    const { rights } = this.#parts.state.machine
-    if (rights === this.#rights) return
-    this.#rights = rights
-    for (const watcher of this.#open) this.#dismiss(watcher, false)
-  }
-
-  /**
-   * Ends a watch whose user does not have the right to read its range. Returns false if it goes on. Whoever began to watch before
-   * there were users may have a name by now: its client comes again, and says so.
-   */
-  #dismiss(watcher: Watcher, isNew: boolean): boolean {
-    const { request, sink, form } = watcher
-    const { rights } = this.#parts.state.machine
-    const refusal = rights.refusalOf(sink.user, { read: [request], write: [] })
-    if (refusal === undefined) return false
-    if (isNew || sink.user !== undefined) sink.send(form.farewell(refusal))
-    this.#end(watcher)
-    return true
-  }
-
-  /** Its client may read again. */
-  #goOn(watcher: Watcher): void {
-    if (watcher.stage === 'stalled' && !watcher.sink.congested) this.#fallBehind(watcher)
-  }
-
-  #forget(watcher: Watcher): void {
-    if (watcher.stage === 'live') this.#live.leave(watcher)
-    watcher.stage = 'closed'
-    for (const set of [this.#open, this.#behind, this.#early]) set.delete(watcher)
-  }
-
-  // ---- watchers that are behind ----
-
-  #fallBehind(watcher: Watcher): void {
-    this.#early.delete(watcher)
-    watcher.stage = 'behind'
-    watcher.cursor = undefined
-    this.#behind.add(watcher)
-    this.#schedule()
-  }
-
-  #schedule(): void {
-    if (this.#scheduled || this.#behind.size === 0) return
-    this.#scheduled = true
-    this.#parts.clock.soon(this.#turn)
-  }
-
-  /** Those that are behind read on, one after the other. */
-  readonly #turn = (): void => {
-    this.#scheduled = false
-    const { clock } = this.#parts
-    const began = clock.now()
-    for (const watcher of this.#behind) {
-      this.#behind.delete(watcher)
-      try {
-        this.#catchUp(watcher)
-      } catch (error) {
-        this.#parts.failed(error)
-        return
+  /** Tells those without news that there was none. A node that knows no leader is silent, so that they go elsewhere. */
+  *#tellProgress(): Steps {
+    let last = { revision: 0, messageIn: progress(0) }
+    for (const watcher of this.#open) {
+      const { pass, sink, isQuiet } = watcher
+      // The client may always have other responses waiting. That must not hold up a watch for good.
+      if (pass === undefined) this.#drained(watcher)
+      else if (this.#parts.isCurrent() && this.#mayHear(watcher)) {
+        watcher.isQuiet = true
+        const revision = Math.max(watcher.told, Math.min(pass.sentUpTo, this.#parts.state.machine.revision))
+        if (revision !== last.revision) last = { revision, messageIn: progress(revision) }
+        if (isQuiet && !sink.congested) sink.send(last.messageIn(watcher.form))
       }
-      // This loop reaches it again, after all others.
-      if (watcher.stage === 'behind') this.#behind.add(watcher)
-      if (clock.now() - began >= TURN_MS) break
+      yield
     }
-    this.#schedule()
-  }
-
-  /** Sends the next stored changes to a watcher, or finds out that it has to wait. */
-  #catchUp(watcher: Watcher): void {
-    const { sink, form } = watcher
-    const { machine } = this.#parts.state
-    const { next } = watcher.from
-    const lost = lostChanges(next, machine)
-    if (sink.congested) {
-      watcher.stage = 'stalled'
-    } else if (next > machine.revision + 1 || (next > machine.revision && this.#isTelling)) {
-      this.#wait(watcher)
-    } else if (lost !== undefined) {
-      sink.send(form.farewell(lost))
-      this.#end(watcher)
-    } else {
-      const piece = this.#pieceFor(watcher)
-      watcher.from = piece.end
-      for (const message of piece.messages) sink.send(message)
-      if (piece.end.next <= machine.revision) return
-      if (!this.#live.isThrough(machine)) return this.#wait(watcher)
-      watcher.stage = 'live'
-      watcher.cursor = undefined
-      this.#live.join(watcher, machine)
-    }
-  }
-
-  #wait(watcher: Watcher): void {
-    watcher.stage = 'early'
-    this.#early.add(watcher)
-  }
-
-  /**
-   * The next stored changes for a watcher. A client that does not keep up often has many watches of the same range, and all
-   * of them fall behind together.
-   */
-  #pieceFor(watcher: Watcher): Piece {
-    const { machine } = this.#parts.state
-    const { request, form, from } = watcher
-    const { compactedRevision } = machine
-    const name = `${watcher.name} ${from.next} ${from.shown} ${compactedRevision}`
-    const known = this.#pieces.get(name)
-    if (known !== undefined && (known.isFull || known.end.next > machine.revision)) return known
-    // Others may have read on for this watcher, so that its own place is an old one.
-    if (watcher.cursor?.next !== from.next || watcher.cursor.shown !== from.shown)
-      watcher.cursor = machine.changesFrom(from.next, from.shown)!
-    const { cursor } = watcher
-    const news = new News(form)
-    const first = form.beginsAnew && compactedRevision > 0 ? compactedRevision + 1 : 0
-    const take: TakeEvent = (event, previous) => {
-      if (!isWithin(event.entry.key, request)) return
-      const isTold = request.previous && event.entry.modRevision !== first
-      news.add(isTold ? { ...event, previous: previous() } : event)
-    }
-    const end = (Math.floor(cursor.next / PIECE_REVISIONS) + 1) * PIECE_REVISIONS
-    const isFull = readEvents(machine, cursor, PIECE_BYTES, take, end)
-    const { next, shown } = cursor
-    const piece = { messages: news.take(next - 1), end: { next, shown }, isFull }
-    this.#pieces.set(name, piece)
-    if (this.#pieces.size > MOST_PIECES) this.#pieces.delete(this.#pieces.keys().next().value!)
-    return piece
   }
 }
 

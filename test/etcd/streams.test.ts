@@ -7,7 +7,7 @@ import type { EtcdNode } from '../../src/etcd/node.ts'
 import { loadEtcdProtos, methodsOf } from '../../src/etcd/messages.ts'
 import { responsesHandler, type EtcdStream, type Send } from '../../src/etcd/calls.ts'
 import { etcdNews, type EtcdNews, WatchStream } from '../../src/etcd/watch.ts'
-import type { WatchSink } from '../../src/watch/live-watchers.ts'
+import type { WatchSink } from '../../src/watch/watches.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
 import { ETCD_PROTOS } from './support/etcd-client.ts'
 

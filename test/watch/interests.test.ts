@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { Interests, isWithin } from '../../src/watch/live-watchers.ts'
+import { Interests, isWithin } from '../../src/watch/watches.ts'
 import { keyAfter, prefixEnd } from '../../src/wire/range.ts'
 
 const bytes = fc.uint8Array({ maxLength: 3, min: 0xfe })

@@ -1,0 +1,229 @@
+import { entryOf, leaseOf } from '../kv/rows/change.ts'
+import type { ChangeRead, StateMachine, TakeChange } from '../kv/types.ts'
+import type { KeyRange } from '../wire/range.ts'
+import type { KeyEntry } from '../wire/types.ts'
+import type { WatchEvent, WatchRequest } from '../wire/watch.ts'
+import { News, type NewsForm } from './events.ts'
+import { Interests, keyOf } from './interests.ts'
+import type { Steps } from './task.ts'
+
+/** The place of a watch in the changes: the revision of the next one, and how many of the same revision were sent already. */
+export interface WatchPlace {
+  readonly next: number
+  readonly shown: number
+}
+
+/** Negative if the first place comes before the second, and 0 if they are the same. */
+export function comparePlaces(one: WatchPlace, other: WatchPlace): number {
+  return one.next - other.next || one.shown - other.shown
+}
+
+/** What a pass knows of a watcher. */
+export interface Member {
+  readonly request: WatchRequest
+  readonly form: NewsForm<unknown>
+}
+
+/** Sends messages to a watcher. They have the changes from a place on, and complete the revision `upTo`. */
+export type Deliver<Watcher> = (
+  watcher: Watcher,
+  messages: readonly unknown[],
+  from: WatchPlace,
+  upTo: number,
+) => void
+
+/** How much a step reads. */
+export interface StepLimits {
+  readonly maxBytes: number
+  /** The step ends before this revision. */
+  readonly before?: number
+  /** The first revision after the compaction, for `NewsForm.beginsAnew`. */
+  readonly first?: number
+}
+
+/** Watchers that want the same. */
+interface Group<Watcher> {
+  readonly range: KeyRange
+  readonly previous: boolean
+  readonly form: NewsForm<unknown>
+  /** Each with the number of steps that had begun when it joined. */
+  readonly watchers: Map<Watcher, number>
+  handle: number
+  /** Its events in the current step. */
+  selection: Selection | undefined
+}
+
+/** A list of events, linked from the last to the first. Groups with the same events share it, and so the encoded messages. */
+interface Selection {
+  readonly event: WatchEvent | undefined
+  readonly before: Selection | undefined
+  /** The longer list that was made from this one last. */
+  longer: Selection | undefined
+  /** The number of groups that have exactly these events and have not been served. */
+  groups: number
+  messages: Map<string, readonly unknown[]> | undefined
+}
+
+/** Watchers that are at the same place in the history. Each change is read once for all of them, whatever their ranges. */
+export class Pass<Watcher extends Member> {
+  /** The place of the next change to read. Watchers can join there at any time. */
+  place: WatchPlace
+  /** Everything up to this revision was sent to all watchers. */
+  sentUpTo: number
+  size = 0
+  readonly #groups = new Map<string, Group<Watcher>>()
+  readonly #plain = new Interests<Group<Watcher>>()
+  readonly #withPrevious = new Interests<Group<Watcher>>()
+  /** These may have been sent a part of a revision. They must be told when it is complete. */
+  #unfinished: Set<Group<Watcher>> | undefined
+  #reader: { readonly machine: StateMachine; readonly cursor: ChangeRead } | undefined
+  #steps = 0
+
+  constructor(place: WatchPlace) {
+    this.place = place
+    this.sentUpTo = place.next - 1
+  }
+
+  *watchers(): Generator<Watcher> {
+    for (const group of this.#groups.values()) yield* group.watchers.keys()
+  }
+
+  join(watcher: Watcher): void {
+    const name = nameOf(watcher)
+    let group = this.#groups.get(name)
+    if (group === undefined) {
+      const { request, form } = watcher
+      const { previous } = request
+      group = { range: request, previous, form, watchers: new Map(), handle: 0, selection: undefined }
+      group.handle = (previous ? this.#withPrevious : this.#plain).add(group)
+      this.#groups.set(name, group)
+    }
+    group.watchers.set(watcher, this.#steps)
+    if (this.place.shown > 0) (this.#unfinished ??= new Set()).add(group)
+    this.size++
+  }
+
+  leave(watcher: Watcher): void {
+    const name = nameOf(watcher)
+    const group = this.#groups.get(name)!
+    group.watchers.delete(watcher)
+    this.size--
+    if (group.watchers.size > 0) return
+    this.#groups.delete(name)
+    ;(group.previous ? this.#withPrevious : this.#plain).remove(group, group.handle)
+    this.#unfinished?.delete(group)
+  }
+
+  /** True if the pass has been reading this state machine. */
+  reads(machine: StateMachine): boolean {
+    return this.#reader?.machine === machine
+  }
+
+  /** Finds the place in the history, which must not be compacted. */
+  seek(machine: StateMachine): ChangeRead {
+    if (this.#reader?.machine !== machine)
+      this.#reader = { machine, cursor: machine.changesFrom(this.place.next, this.place.shown)! }
+    return this.#reader.cursor
+  }
+
+  /**
+   * Reads the next changes and delivers them. The state machine is only used before the first yield. Watchers may join and leave
+   * meanwhile, but no other step may begin. Throws DamagedDataError.
+   */
+  *step(machine: StateMachine, limits: StepLimits, deliver: Deliver<Watcher>): Steps {
+    const from = this.place
+    const events = this.#read(machine, limits)
+    const step = ++this.#steps
+    const upTo = this.place.next - 1
+    const none = selectionOf(undefined, undefined)
+    const touched: Group<Watcher>[] = []
+    const select = (group: Group<Watcher>, selection: Selection): void => {
+      if (group.selection === undefined) touched.push(group)
+      else group.selection.groups--
+      group.selection = selection
+      selection.groups++
+    }
+    if (this.place.next > from.next) {
+      for (const group of this.#unfinished ?? []) select(group, none)
+      this.#unfinished = undefined
+    }
+    for (const [key, event] of events) {
+      let matches = 0
+      const found = (group: Group<Watcher>): void => {
+        const before = group.selection ?? none
+        if (before.longer?.event !== event) before.longer = selectionOf(event, before)
+        select(group, before.longer)
+        matches++
+      }
+      this.#plain.find(key, found)
+      this.#withPrevious.find(key, found)
+      yield matches > 100 || undefined
+    }
+    for (const group of touched) {
+      const selection = group.selection!
+      group.selection = undefined
+      if (this.place.shown > 0) (this.#unfinished ??= new Set()).add(group)
+      const kind = `${group.previous} ${group.form.name}`
+      let messages = selection.messages?.get(kind)
+      if (messages === undefined) {
+        messages = yield* encode(selection, group, upTo, limits.first)
+        if (selection.groups > 1) (selection.messages ??= new Map()).set(kind, messages)
+      }
+      if (--selection.groups === 0) selection.messages = undefined
+      for (const [watcher, joinedAt] of group.watchers) {
+        if (joinedAt < step) deliver(watcher, messages, from, upTo)
+        yield
+      }
+    }
+    this.sentUpTo = upTo
+  }
+
+  /** Returns copies of the next changes that anybody wants, with their keys. */
+  #read(machine: StateMachine, { maxBytes, before }: StepLimits): [string, WatchEvent][] {
+    const events: [string, WatchEvent][] = []
+    const take: TakeChange = (change, place) => {
+      const entry = entryOf(change)
+      const key = keyOf(entry.key)
+      const wantsPrevious = this.#withPrevious.has(key)
+      if (!wantsPrevious && !this.#plain.has(key)) return
+      const [own, lease] = [copyOf(entry), leaseOf(change)]
+      const old = wantsPrevious ? machine.replacedAt(place) : undefined
+      const previous = old?.value === undefined ? undefined : copyOf(entryOf(old))
+      events.push([key, { entry: own, previous, lease }])
+    }
+    const cursor = this.seek(machine)
+    cursor.advance(maxBytes, take, before)
+    this.place = { next: cursor.next, shown: cursor.shown }
+    return events
+  }
+}
+
+function* encode(
+  selection: Selection,
+  { form, previous }: Group<unknown>,
+  upTo: number,
+  first: number | undefined,
+): Generator<true | void, readonly unknown[], void> {
+  const events: WatchEvent[] = []
+  for (let at = selection; at.event !== undefined; at = at.before!) events.push(at.event)
+  const news = new News(form)
+  for (const event of events.reverse()) {
+    const isTold = previous && !(form.beginsAnew === true && event.entry.modRevision === first)
+    news.add(isTold || event.previous === undefined ? event : { ...event, previous: undefined })
+    yield
+  }
+  return news.take(upTo)
+}
+
+function selectionOf(event: WatchEvent | undefined, before: Selection | undefined): Selection {
+  return { event, before, longer: undefined, groups: 0, messages: undefined }
+}
+
+function copyOf(entry: KeyEntry): KeyEntry {
+  return { ...entry, key: Buffer.from(entry.key), value: Buffer.from(entry.value) }
+}
+
+/** The same for all watchers that want the same. */
+function nameOf({ request: { from, to, previous }, form }: Member): string {
+  return [form.name, previous, from.length, to?.length, keyOf(from), to && keyOf(to)].join(' ')
+}
