@@ -1,6 +1,7 @@
 import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http'
 import { Readable, Writable } from 'node:stream'
 import type { Backlog } from './backlog.ts'
+import { nextConnectionNumber } from './caller-headers.ts'
 import { ErrorCode } from './http2/frames.ts'
 import type { Headers } from './http2/headers.ts'
 import { encodeHeaders, type Field } from './http2/hpack.ts'
@@ -9,7 +10,20 @@ import type { Http2Stream, StreamListener } from './http2/stream.ts'
 /** A request that is not gRPC. Node's `IncomingMessage` is one, too, so handlers need not know the version of HTTP. */
 export type PlainRequest = Readable &
   Pick<IncomingMessage, 'method' | 'url' | 'headers'> &
-  Partial<Pick<IncomingMessage, 'socket'>>
+  Partial<Pick<IncomingMessage, 'socket'>> & {
+    /** See `connectionOf`. */
+    readonly connectionNumber?: number
+  }
+
+/** Node's server keeps the same socket for all requests of an HTTP/1.1 connection. */
+const socketNumbers = new WeakMap<object, number>()
+
+/** The `Caller.connection` of a request. */
+export function connectionOf({ connectionNumber, socket }: PlainRequest): number | undefined {
+  if (connectionNumber !== undefined || socket === undefined) return connectionNumber
+  if (!socketNumbers.has(socket)) socketNumbers.set(socket, nextConnectionNumber())
+  return socketNumbers.get(socket)
+}
 
 /** The response to such a request. Node's `ServerResponse` is one, too. */
 export interface PlainResponse extends Writable {
@@ -52,9 +66,9 @@ export class PlainExchange implements StreamListener {
   readonly response: Http2Response
   readonly #stream: Http2Stream
 
-  constructor(stream: Http2Stream, headers: Headers, backlog: Backlog) {
+  constructor(stream: Http2Stream, headers: Headers, backlog: Backlog, connection: number) {
     this.#stream = stream
-    this.request = new Http2Request(stream, headers)
+    this.request = new Http2Request(stream, headers, connection)
     this.response = new Http2Response(stream, headers.get(':method') === 'HEAD', backlog)
     // Whoever is gone needs no answer. Without a listener, such an error would end the process.
     for (const each of [this.request, this.response]) each.on('error', () => {})
@@ -92,11 +106,13 @@ const CONTINUE = encodeHeaders([[':status', '100']])
 class Http2Request extends Readable implements PlainRequest {
   readonly method: string
   readonly url: string
+  readonly connectionNumber: number
   readonly headers: IncomingMessage['headers']
   readonly #stream: Http2Stream
 
-  constructor(stream: Http2Stream, headers: Headers) {
+  constructor(stream: Http2Stream, headers: Headers, connection: number) {
     super()
+    this.connectionNumber = connection
     this.#stream = stream
     this.method = headers.get(':method')!
     this.url = headers.get(':path')!

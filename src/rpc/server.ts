@@ -331,7 +331,7 @@ class ClientConnection implements AcceptedConnection {
     if (pages === undefined) return answerInWords(stream, headers, 415, 'This port speaks gRPC only.')
     if (this.#unary.has(path) || this.#streams.has(path))
       return answerInWords(stream, headers, 415, `${path} speaks gRPC only.`)
-    const exchange = new PlainExchange(stream, headers, this.#backlog)
+    const exchange = new PlainExchange(stream, headers, this.#backlog, this.#number)
     pages.emit('request', exchange.request, exchange.response)
     return exchange
   }

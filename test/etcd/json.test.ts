@@ -37,7 +37,6 @@ describe("etcd's JSON", () => {
             const message = codec.read(name, `{"${field}":${isList ? `[${written}]` : written}}`)
             const wanted = isList ? [digits] : digits
             assert.deepEqual(message, { [field]: wanted }, `${name} ${written}`)
-            assert.deepEqual(codec.show(name, message), { [field]: wanted })
             const method = requests.get(name)
             if (method === undefined) continue
             const sent = method.requestDeserialize(method.requestSerialize(message))

@@ -8,6 +8,8 @@ import { loadEtcdProtos, methodsOf } from '../../src/etcd/messages.ts'
 import { responsesHandler, type EtcdStream, type Send } from '../../src/etcd/calls.ts'
 import { etcdNews, type EtcdNews, WatchStream } from '../../src/etcd/watch.ts'
 import type { WatchSink } from '../../src/watch/watches.ts'
+import { Turns } from '../../src/rpc/turns.ts'
+import { ManualClock } from '../support/manual-clock.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
 import { ETCD_PROTOS } from './support/etcd-client.ts'
 
@@ -123,14 +125,14 @@ describe("streams of etcd's API", () => {
     const rights = { refusalOf: () => undefined }
     const node = {
       ...{ clock: { after: () => ({ cancel() {} }) }, revision: 1, header: () => ({}), writeHeader() {} },
-      replica: { machine: { rights, revision: 1 }, watches: { open } },
+      replica: { machine: { rights, revision: 1 }, watches: { open, refusalOf() {} } },
       whenServing() {},
     } as unknown as EtcdNode
     let expiresAtMs = Date.now() + 60_000
     const callers = { userOf: () => 'ann', expiryOf: () => expiresAtMs }
     const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!
     const watch = async (): Promise<void> => {
-      const parts = { node, callers, method, form: etcdNews(node) }
+      const parts = { node, callers, method, form: etcdNews(node), turns: new Turns(new ManualClock()) }
       const create = method.requestSerialize({ create_request: { key: Buffer.from('k') } })
       new WatchStream(parts, stream as unknown as EtcdStream).message(create)
       await new Promise(setImmediate)
@@ -162,7 +164,7 @@ describe("streams of etcd's API", () => {
     const node = {
       clock: { after: (ms: number, run: () => void) => void (ms < 100 && after.push(run)) },
       header: (revision?: number) => (revision !== undefined && told.push(revision), {}),
-      replica: { machine, watches: { open } },
+      replica: { machine, watches: { open, refusalOf() {} } },
       whenServing() {},
       writeHeader() {},
       get revision() {
@@ -171,7 +173,7 @@ describe("streams of etcd's API", () => {
     } as unknown as EtcdNode
     const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!
     const callers = { userOf: () => undefined, expiryOf: () => Infinity }
-    const parts = { node, callers, method, form: etcdNews(node) }
+    const parts = { node, callers, method, form: etcdNews(node), turns: new Turns(new ManualClock()) }
     const watches = new WatchStream(parts, stream as unknown as EtcdStream)
     const ask = async (request: object): Promise<void> => {
       watches.message(method.requestSerialize(request))

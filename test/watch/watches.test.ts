@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import fc from 'fast-check'
 import type { StateMachine } from '../../src/kv/types.ts'
 import type { NewsForm } from '../../src/watch/events.ts'
-import { PROGRESS_MS, Watches } from '../../src/watch/watches.ts'
+import { type OpenWatch, PROGRESS_MS, Watches } from '../../src/watch/watches.ts'
 import { type WatchRequest, watchResponse } from '../../src/wire/watch.ts'
 import { bytes, inherit, Replica } from '../kv/support.ts'
 import { ManualClock } from '../support/manual-clock.ts'
@@ -55,6 +56,7 @@ class Setting {
     this.replica = replica
     this.watches = new Watches({
       mayServe: () => true,
+      maxWatches: 1000,
       state: this,
       clock: this.clock,
       isCurrent: () => this.isCurrent,
@@ -154,7 +156,7 @@ describe('watches', () => {
     setting.replace(other)
     await setting.clock.advance(2 * PROGRESS_MS)
     setting.put('a', '6')
-    assert.deepEqual(live.client.take(), ['@2', '3 a=3', '4 a=4', '5 a=5', '@5', '@5', '6 a=6', '@6'])
+    assert.deepEqual(live.client.take(), ['@2', '3 a=3', '@3', '4 a=4', '5 a=5', '@5', '@5', '6 a=6', '@6'])
     assert.deepEqual(early.client.take(), ['4 a=4', '5 a=5', '@5', '@5', '6 a=6', '@6'])
   })
 
@@ -382,5 +384,147 @@ describe('watches', () => {
     setting.isCurrent = false
     await setting.clock.advance(3 * PROGRESS_MS)
     assert.deepEqual(client.take(), [])
+  })
+
+  it('read the history about once, whatever their ranges and start revisions', async () => {
+    const setting = await Setting.create()
+    for (let i = 0; i < 400; i++) setting.put(`k${i % 100}!`, 'v')
+    const { machine } = setting
+    const changesFrom = machine.changesFrom.bind(machine)
+    let reads = 0
+    machine.changesFrom = (...place) => {
+      const cursor = changesFrom(...place)!
+      const advance = cursor.advance.bind(cursor)
+      cursor.advance = (bytes, take, before) => advance(bytes, (...change) => void (reads++, take(...change)), before)
+      return cursor
+    }
+    const all = Array.from({ length: 100 }, (_, i) => setting.watch({ from: `k${i}!`, to: `k${i}#`, revision: 2 + i }))
+    await setting.clock.settle()
+    for (const { client } of all) assert.equal(client.take().filter((line) => line.endsWith('=v')).length, 4)
+    assert.ok(reads <= 800, `${reads} changes were read`)
+  })
+
+  it('are served in several turns if there are many, and not after they have closed', async () => {
+    const setting = await Setting.create()
+    const all = Array.from({ length: 100 }, () => setting.watch())
+    await setting.clock.settle()
+    for (const { client } of all) {
+      client.take()
+      const send = client.send.bind(client)
+      client.send = (message) => (setting.clock.spend(1), send(message))
+    }
+    setting.put('a', '1')
+    assert.ok(all.filter(({ client }) => client.got.length > 0).length <= 16)
+    const closed = all.pop()!
+    closed.open.close()
+    await setting.clock.settle()
+    for (const { client } of all) assert.deepEqual(client.take(), ['2 a=1', '@2'])
+    assert.deepEqual(closed.client.take(), [])
+  })
+
+  it('are refused beyond the limit, first on the connections that have many', async () => {
+    const { watches } = await Setting.create()
+    const request = { from: bytes('a'), to: undefined, revision: 0, previous: false }
+    const fill = (connection: number): OpenWatch[] => {
+      const opened = []
+      while (watches.refusalOf(connection, request) === undefined)
+        opened.push(watches.open(request, Object.assign(new Client(), { connection })))
+      return opened
+    }
+    const flood = fill(0)
+    assert.equal(flood.length, 750)
+    assert.equal(watches.refusalOf(0, request)?.code, 'RESOURCE_EXHAUSTED')
+    assert.ok(watches.refusalOf(1, { from: Buffer.alloc(200_000), to: undefined }), 'long keys count more')
+    for (let connection = 1; connection < 100; connection++) assert.ok(fill(connection).length > 0)
+    for (let connection = 100; connection < 300; connection++) fill(connection)
+    assert.equal(watches.size, 1000)
+    for (const watch of flood) watch.close()
+    assert.equal(watches.refusalOf(0, request), undefined)
+  })
+
+  it('get what a naive model gets, however they are interrupted', async () => {
+    const key = fc.constantFrom('a', 'b', 'c', 'd', 'e')
+    const action = fc.oneof(
+      { weight: 3, arbitrary: fc.record({ put: fc.uniqueArray(key, { minLength: 1 }), isLarge: fc.boolean() }) },
+      fc.record({ from: key, to: fc.option(key, { nil: undefined }), back: fc.integer({ min: -2, max: 20 }), previous: fc.boolean() }),
+      fc.record({ toggle: fc.nat() }),
+      { weight: 2, arbitrary: fc.record({ turns: fc.nat(4) }) },
+      fc.record({ rare: fc.constantFrom('close', 'compact', 'tick', 'tick'), which: fc.nat() }),
+    )
+    const scenario = fc.array(action, { minLength: 30, maxLength: 70 })
+    const property = fc.asyncProperty(scenario, async (actions) => {
+      const setting = await Setting.create()
+      const { clock } = setting
+      // Time passes whenever it is read, so that work is interrupted wherever it can be.
+      let now = 0
+      const due: (() => void)[] = []
+      clock.now = () => (now += 2)
+      clock.soon = (run) => void due.push(run)
+      const history: { revision: number; key: string; line: string; was: string }[] = []
+      const values = new Map<string, string>()
+      const all: (ReturnType<Setting['watch']> & { start: number; isClosed: boolean; wanted(): string[] })[] = []
+      for (const action of actions) {
+        const { revision, compactedRevision } = setting.machine
+        if ('put' in action) {
+          const text = `${revision}`.padEnd(9, '.')
+          const value = bytes(text.padEnd(action.isLarge ? 70_000 : 0))
+          setting.replica.run({ type: 'putMany', puts: action.put.toSorted().map((key) => ({ key: bytes(key), value })) })
+          for (const key of action.put.toSorted()) {
+            const was = values.has(key) ? ` was ${values.get(key)}` : ''
+            history.push({ revision: revision + 1, key, line: `${revision + 1} ${key}=${text}`, was })
+            values.set(key, text)
+          }
+          setting.watches.applied()
+        } else if ('from' in action) {
+          const { from, to = 'z', previous } = action
+          const start = Math.max(1, revision + 1 - action.back)
+          const wanted = (): string[] =>
+            history
+              .filter(({ revision, key }) => revision >= start && key >= from && key < to)
+              .map(({ line, was }) => line + (previous ? was : ''))
+          for (let copy = 0; copy < 3; copy++)
+            all.push({ ...setting.watch({ from, to, previous, revision: start }), start, isClosed: false, wanted })
+        } else if ('turns' in action) {
+          for (let turn = 0; turn < action.turns; turn++) for (const run of due.splice(0)) run()
+        } else if ('toggle' in action) {
+          const each = all[action.toggle % all.length]
+          if (each !== undefined) each.client.congested = !each.client.congested
+          each?.open.drained()
+        } else if (action.rare === 'tick') clock.pass(PROGRESS_MS)
+        else if (action.rare === 'compact') {
+          const upTo = revision - (action.which % 12)
+          if (upTo > compactedRevision) setting.replica.run({ type: 'compact', revision: upTo })
+          setting.watches.applied()
+        } else if (all.length > 0) {
+          const each = all[action.which % all.length]!
+          each.isClosed = true
+          each.open.close()
+        }
+      }
+      for (const { client, open } of all) {
+        client.congested = false
+        open.drained()
+      }
+      while (due.length > 0) due.shift()!()
+      for (const { client, open, start, isClosed, wanted } of all) {
+        const rest = wanted()
+        const nextRevision = (): number => (rest.length === 0 ? Infinity : parseInt(rest[0]!))
+        let told = 0
+        for (const line of client.got) {
+          if (line === 'COMPACTED') assert.ok(Math.max(start, told + 1) <= setting.machine.compactedRevision)
+          else if (line.startsWith('@')) {
+            assert.ok(Number(line.slice(1)) >= told, 'progress never goes back')
+            told = Number(line.slice(1))
+            assert.ok(told < nextRevision(), 'progress never overtakes an event')
+          } else assert.equal(line, rest.shift())
+        }
+        if (isClosed || client.got.at(-1) === 'COMPACTED') continue
+        assert.deepEqual(rest, [])
+        assert.equal(open.isLive, start <= setting.machine.revision + 1)
+        const last = client.got.findLast((line) => !line.startsWith('@'))
+        assert.ok(last === undefined || told >= parseInt(last), 'the last revision is named')
+      }
+    })
+    await fc.assert(property, { seed: 52, numRuns: Number(process.env.RUNS ?? 20) })
   })
 })

@@ -1,7 +1,7 @@
 import type { PackageDefinition } from '@grpc/proto-loader'
 
 /** A field as its descriptor has it. */
-interface Field {
+export interface Field {
   readonly name: string
   readonly number: number
   readonly label: string
@@ -9,7 +9,8 @@ interface Field {
   readonly typeName: string
 }
 
-interface EnumType {
+/** An enum as its descriptor has it. */
+export interface EnumType {
   readonly name: string
   readonly value: readonly { readonly name: string; readonly number: number }[]
 }
@@ -25,10 +26,8 @@ type Fields = Record<string, unknown>
 export class JsonError extends Error {}
 
 /**
- * Translates between JSON and the objects that the generic encoder takes and gives, as protobuf's JSON mapping says, with the
- * names of the .proto files. Numbers of 64 bits are strings, bytes are base64, and what is empty is left out. In requests it is
- * lenient: numbers may be numbers or strings, names may be in camel case, and fields and names of enums that it does not know
- * do not matter.
+ * Translates JSON to the objects that the generic encoder takes, as protobuf's JSON mapping says. It is lenient: numbers may be
+ * numbers or strings, names may be in camel case, and fields and names of enums that it does not know do not matter.
  */
 export class JsonCodec {
   readonly #protos: PackageDefinition
@@ -48,9 +47,9 @@ export class JsonCodec {
     return this.#readOne(type, first)
   }
 
-  /** Reads requests that follow one another. Throws JsonError if one of them is wrong. */
-  readAll(type: string, text: string): object[] {
-    return Array.from(valuesIn(text), (value) => this.#readOne(type, value))
+  /** Reads requests that follow one another, each when it is asked for. Throws JsonError at one that is wrong. */
+  *readAll(type: string, text: string): Generator<object, void, void> {
+    for (const value of valuesIn(text)) yield this.#readOne(type, value)
   }
 
   #readOne(type: string, text: string): object {
@@ -60,30 +59,9 @@ export class JsonCodec {
     return this.#readMessage(type, given, text)
   }
 
-  /** Shows a response. @param message as it was decoded */
-  show(type: string, message: object): object {
-    const shown: Fields = {}
-    for (const field of this.#fieldsOf(type)) {
-      const value = (message as Fields)[field.name]
-      if (value === null || value === undefined) continue
-      if (field.label === 'LABEL_REPEATED') {
-        const items = (value as readonly unknown[]).map((item) => this.#showValue(type, field, item))
-        if (items.length > 0) shown[field.name] = items
-      } else if (!isEmpty(value)) shown[field.name] = this.#showValue(type, field, value)
-    }
-    return shown
-  }
-
-  #showValue(type: string, field: Field, value: unknown): unknown {
-    if (value instanceof Uint8Array) return Buffer.from(value).toString('base64')
-    if (field.type === 'TYPE_MESSAGE') return this.show(this.#nameOf(type, field.typeName), value as object)
-    if (field.type !== 'TYPE_ENUM') return value
-    return this.#enumOf(type, field).find(({ number }) => number === value)?.name ?? value
-  }
-
   #readMessage(type: string, given: Fields, text: string): object {
     const read: Fields = {}
-    for (const field of this.#fieldsOf(type)) {
+    for (const field of this.fieldsOf(type)) {
       const value = given[field.name] ?? given[inCamelCase(field.name)]
       if (value === null || value === undefined) continue
       const readOne = (item: unknown): unknown => this.#readValue(type, field, item, text)
@@ -104,7 +82,7 @@ export class JsonCodec {
     switch (field.type) {
       case 'TYPE_MESSAGE':
         if (!isObject(value)) throw unexpected(text, field, value)
-        return this.#readMessage(this.#nameOf(type, field.typeName), value, text)
+        return this.#readMessage(this.nameOf(type, field.typeName), value, text)
       case 'TYPE_BYTES':
         if (typeof value !== 'string' || !BASE64.test(value)) throw invalid()
         return Buffer.from(value, 'base64')
@@ -116,7 +94,7 @@ export class JsonCodec {
         return value
       case 'TYPE_ENUM': {
         if (typeof value === 'string')
-          return this.#enumOf(type, field).find(({ name }) => name === value)?.number
+          return this.enumOf(type, field).find(({ name }) => name === value)?.number
         const number = wholeNumber(value)
         if (number === undefined || BigInt.asIntN(32, number) !== number) throw invalid()
         return Number(number)
@@ -129,7 +107,7 @@ export class JsonCodec {
     }
   }
 
-  #fieldsOf(type: string): readonly Field[] {
+  fieldsOf(type: string): readonly Field[] {
     return this.#messageOf(type).field
   }
 
@@ -137,13 +115,14 @@ export class JsonCodec {
     return this.#protos[type]!.type as MessageType
   }
 
-  #enumOf(type: string, { typeName }: Field): EnumType['value'] {
+  enumOf(type: string, { typeName }: Field): EnumType['value'] {
     const inner = this.#messageOf(type).enumType.find(({ name }) => name === typeName)
-    return (inner ?? (this.#protos[this.#nameOf(type, typeName)]!.type as EnumType)).value
+    return (inner ?? (this.#protos[this.nameOf(type, typeName)]!.type as EnumType)).value
   }
 
   /** The full name of a type, as a message of `type` names it. */
-  #nameOf(type: string, name: string): string {
+  nameOf(type: string, name: string): string {
+    if (name.includes('.') && this.#protos[name] !== undefined) return name
     const inPackage = `${type.split('.')[0]}.${name}`
     return this.#protos[inPackage] === undefined ? name : inPackage
   }
@@ -195,10 +174,6 @@ function shown(value: unknown): string {
 
 function isObject(value: unknown): value is Fields {
   return typeof value === 'object' && value !== null && !Array.isArray(value) && !(value instanceof Numeral)
-}
-
-function isEmpty(value: unknown): boolean {
-  return value === '0' || value === 0 || value === '' || value === false || (value as Uint8Array).length === 0
 }
 
 function inCamelCase(name: string): string {

@@ -1,19 +1,31 @@
 import type { PackageDefinition } from '@grpc/proto-loader'
 import { status } from '../../rpc/status.ts'
-import { bodyOf, type PlainRequest, type PlainResponse } from '../../rpc/plain-request.ts'
+import { bodyOf, connectionOf, type PlainRequest, type PlainResponse } from '../../rpc/plain-request.ts'
 import { authorizationIn, needsLeader, traceIn } from '../../rpc/caller-headers.ts'
 import type { CallStatus } from '../../rpc/trailers.ts'
-import { type Outgoing, whole } from '../../rpc/message-framing.ts'
+import { isInParts, type Outgoing } from '../../rpc/message-framing.ts'
+import { Turns } from '../../rpc/turns.ts'
 import type { UnaryCall } from '../../rpc/unary-call.ts'
 import { ETCD_CLUSTER_VERSION, ETCD_VERSION } from '../admin/maintenance.ts'
 import { type Method, methodsOf } from '../messages.ts'
 import type { EtcdServices } from '../services.ts'
+import { type BodyPool, BodyWriter } from './body-writer.ts'
 import { JsonCodec, JsonError } from './codec.ts'
+import { type Chunk, JsonResponses } from './responses.ts'
 import type { Caller, IncomingListener } from '../../rpc/message-stream.ts'
 import type { EtcdStream } from '../calls.ts'
 
 /** A request body of this size is read whatever the settings, in bytes. */
 const MIN_BODY_LIMIT = 4 * 1024 * 1024
+
+/** A response of up to this many encoded bytes is sent in one piece, with its length. */
+const SMALL_BYTES = 64 * 1024
+
+/** A message that waits counts this many bytes more than it has, for the objects around it. */
+const MESSAGE_OVERHEAD = 1024
+
+/** A client that takes nothing of a large response for this long loses it, in milliseconds. */
+const STALLED_MS = 30_000
 
 const JSON_TYPE = 'application/json'
 const TEXT_TYPE = 'text/plain; charset=utf-8'
@@ -55,29 +67,57 @@ export function jsonGateway(services: EtcdServices): JsonGateway {
   // Leaves room for base64, and for the names of the fields.
   const maxBytes = Math.max(MIN_BODY_LIMIT, 2 * node.parts.maxRequestBytes + 1024 * node.parts.maxTxnOps)
   const routes = routesOf(protos)
+  const responses = new JsonResponses(codec)
+  const pool: BodyPool = { turns: new Turns(node.clock), waitingBytes: 0 }
+
+  /** A client that could send several messages by gRPC can do so here, one after the other. Throws JsonError. */
+  async function requestsIn(text: string, route: Route, { connection }: Caller): Promise<Uint8Array[]> {
+    const { method, requestType } = route
+    if (!method.requestStream) return [method.requestSerialize(codec.read(requestType, text))]
+    const messages = codec.readAll(requestType, text)
+    const requests: Uint8Array[] = []
+    const readNext = (): boolean => {
+      const { done, value } = messages.next()
+      if (done !== true) requests.push(method.requestSerialize(value))
+      return done !== true
+    }
+    while (await pool.turns.result(connection, readNext));
+    return requests
+  }
+
+  function respond(response: PlainResponse, type: string, message: Outgoing, { connection }: Caller): void {
+    const chunks = responses.chunks(type, message)
+    const bytes = sizeOf(message)
+    if (bytes <= SMALL_BYTES) return end(response, 200, JSON_TYPE, [...chunks].join(''))
+    if (response.destroyed) return
+    const stalled = setTimeout(() => response.destroy(), STALLED_MS).unref()
+    response.once('close', () => clearTimeout(stalled))
+    response.writeHead(200, { 'Content-Type': JSON_TYPE })
+    const body = new BodyWriter(response, pool, connection, () => void stalled.refresh())
+    body.add(chunks, bytes)
+    body.end()
+  }
 
   async function call(route: Route, request: PlainRequest, response: PlainResponse): Promise<void> {
     const caller = callerOf(request, response)
-    const { method, requestType, responseType } = route
+    const { method, responseType } = route
     try {
       const text = await bodyOf(request, maxBytes)
       if (text === undefined) throw new JsonError(`the request has more than ${maxBytes} bytes`)
-      // A client that could send several messages by gRPC can do so here, one after the other.
-      const messages = method.requestStream
-        ? codec.readAll(requestType, text)
-        : [codec.read(requestType, text)]
-      const requests = messages.map((message) => method.requestSerialize(message))
-      const show = (answer: Uint8Array): string =>
-        JSON.stringify(codec.show(responseType, method.responseDeserialize(answer as Buffer) as object))
+      const requests = await requestsIn(text, route, caller)
       const stream = services.streams.get(method.path)
       if (stream !== undefined) {
-        const json = new JsonStream(request, response, caller, show)
+        // The stream would never hear that its client has left.
+        if (response.destroyed) return
+        const lineOf = (message: Outgoing): Iterator<Chunk, void> =>
+          responses.chunks(responseType, message, '{"result":', '}\n')
+        const json = new JsonStream(request, response, caller, pool, lineOf)
         stream(json)
         json.hearRequests(requests)
         return
       }
       const local = new LocalCall(method.path, requests[0]!, caller, {
-        answer: (answer) => end(response, 200, JSON_TYPE, show(answer)),
+        answer: (answer) => respond(response, responseType, answer, caller),
         fail: (why) => refuse(response, why),
       })
       services.unary.get(method.path)!(local)
@@ -155,11 +195,16 @@ function callerOf(request: PlainRequest, response: PlainResponse): Caller {
     if (!response.writableFinished) cancelled?.()
   })
   return {
+    connection: connectionOf(request),
     authorization: authorizationIn(headersOf(request)),
     needsLeader: needsLeader(headersOf(request)),
     trace: traceIn(headersOf(request)),
     whenCancelled: (run) => void (cancelled = run),
   }
+}
+
+function sizeOf(message: Outgoing): number {
+  return isInParts(message) ? message.reduce((sum, { length }) => sum + length, 0) : message.length
 }
 
 function refuse(response: PlainResponse, { code, details }: CallStatus): void {
@@ -182,8 +227,10 @@ export function headersOf({ headers }: PlainRequest): EtcdStream['context']['hea
 class JsonStream implements EtcdStream {
   readonly context: EtcdStream['context']
   readonly authorization: string | undefined
+  readonly connection: Caller['connection']
   readonly #response: PlainResponse
-  readonly #show: (message: Uint8Array) => string
+  readonly #body: BodyWriter
+  readonly #lineOf: (message: Outgoing) => Iterator<Chunk, void>
   #listener: IncomingListener | undefined
   #requests: readonly Uint8Array[] = []
   /** The number of them that the service has got. */
@@ -191,18 +238,20 @@ class JsonStream implements EtcdStream {
   #isPaused = false
   #hasEnded = false
 
-  /** @param show translates a response to JSON */
+  /** @param lineOf translates a response to JSON */
   constructor(
     request: PlainRequest,
     response: PlainResponse,
-    { authorization }: Caller,
-    show: (message: Uint8Array) => string,
+    { authorization, connection }: Caller,
+    pool: BodyPool,
+    lineOf: (message: Outgoing) => Iterator<Chunk, void>,
   ) {
     this.context = { headers: headersOf(request) }
     this.authorization = authorization
     this.#response = response
-    this.#show = show
-    response.on('drain', () => this.#listener?.left?.(0))
+    this.connection = connection
+    this.#lineOf = lineOf
+    this.#body = new BodyWriter(response, pool, connection, () => this.#listener?.left?.(0))
     response.on('close', () => this.#listener?.closed(undefined))
   }
 
@@ -217,6 +266,7 @@ class JsonStream implements EtcdStream {
       this.#listener?.message(this.#requests[this.#passed++]!)
     if (this.#isPaused || this.#hasEnded) return
     this.#hasEnded = true
+    this.#requests = []
     this.#listener?.ended()
   }
 
@@ -225,11 +275,11 @@ class JsonStream implements EtcdStream {
   }
 
   get unsentBytes(): number {
-    return this.#response.writableLength
+    return this.#body.waitingBytes
   }
 
   get congested(): boolean {
-    return false
+    return this.#body.congested
   }
 
   get full(): boolean {
@@ -245,12 +295,12 @@ class JsonStream implements EtcdStream {
 
   send(message: Outgoing): void {
     this.#begin(200)
-    this.#response.write(`{"result":${this.#show(whole(message))}}\n`)
+    this.#body.add(this.#lineOf(message), sizeOf(message) + MESSAGE_OVERHEAD)
   }
 
   end(): void {
     this.#begin(200)
-    this.#response.end()
+    this.#body.end()
   }
 
   fail(why: CallStatus): void {
@@ -259,8 +309,8 @@ class JsonStream implements EtcdStream {
 
   finish({ code, details }: CallStatus): void {
     this.#begin(code === status.OK ? 200 : (HTTP_STATUS[code] ?? 500))
-    if (code !== status.OK) this.#response.write(`${JSON.stringify({ error: { code, message: details } })}\n`)
-    this.#response.end()
+    if (code !== status.OK) this.#body.add([`${JSON.stringify({ error: { code, message: details } })}\n`].values(), 0)
+    this.#body.end()
   }
 
   abort(): void {
@@ -287,6 +337,7 @@ class LocalCall implements UnaryCall {
   readonly isNode = false
   readonly congested = false
   readonly needsLeader: boolean
+  readonly connection: Caller['connection']
   readonly deadline: number
   readonly peerName: string | undefined
   readonly authorization: string | undefined
@@ -300,16 +351,17 @@ class LocalCall implements UnaryCall {
     path: string,
     request: Uint8Array,
     caller: Caller,
-    ended: { answer(response: Uint8Array): void; fail(why: CallStatus): void },
+    ended: { answer(response: Outgoing): void; fail(why: CallStatus): void },
   ) {
     this.path = path
     this.request = request
+    this.connection = caller.connection
     this.deadline = caller.deadline ?? Infinity
     this.needsLeader = caller.needsLeader ?? false
     this.peerName = caller.peerName
     this.authorization = caller.authorization
     this.trace = caller.trace
-    this.answer = (response) => ended.answer(whole(response))
+    this.answer = (response) => ended.answer(response)
     this.fail = (why) => ended.fail(why)
     this.#caller = caller
   }

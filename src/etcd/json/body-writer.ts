@@ -1,0 +1,119 @@
+import type { PlainResponse } from '../../rpc/plain-request.ts'
+import type { Turns } from '../../rpc/turns.ts'
+import type { Chunk } from './responses.ts'
+
+/** Small chunks are written together up to this many bytes. */
+const WRITE_BYTES = 64 * 1024
+/** At most this many chunks are produced in one step. Empty ones take time, too. */
+const CHUNKS_PER_STEP = 8
+
+/** Bodies with more than a little waiting are congested while all together have more than this, in bytes. */
+const NODE_CONGESTED_BYTES = 32 * 1024 * 1024
+const MODEST_BYTES = 16 * 1024
+
+/** What the bodies of a node share. */
+export interface BodyPool {
+  readonly turns: Pick<Turns, 'result'>
+  /** The size of all messages that wait, in bytes. */
+  waitingBytes: number
+}
+
+interface Message {
+  readonly chunks: Iterator<Chunk, void>
+  readonly bytes: number
+}
+
+/** Writes the body of a response in its connection's turns, and produces no more of it than the client reads. */
+export class BodyWriter {
+  /** The size of the messages that have not been written completely, in bytes. */
+  waitingBytes = 0
+  readonly #response: PlainResponse
+  readonly #pool: BodyPool
+  readonly #connection: unknown
+  readonly #progressed: () => void
+  readonly #queue = new Set<Message>()
+  #isWriting = false
+  #isEnding = false
+  #isClosed: boolean
+  #drained: (() => void) | undefined
+
+  /** @param progressed is called after the client has taken something, and never during a call of a method */
+  constructor(response: PlainResponse, pool: BodyPool, connection: unknown, progressed: () => void) {
+    this.#response = response
+    this.#pool = pool
+    this.#connection = connection
+    this.#progressed = progressed
+    this.#isClosed = response.destroyed
+    response.on('drain', () => this.#drained?.())
+    response.on('close', () => {
+      this.#isClosed = true
+      for (const message of this.#queue) this.#remove(message)
+      this.#drained?.()
+    })
+  }
+
+  get congested(): boolean {
+    return this.waitingBytes > MODEST_BYTES && this.#pool.waitingBytes > NODE_CONGESTED_BYTES
+  }
+
+  /** @param bytes the memory that the message takes until it is written */
+  add(chunks: Iterator<Chunk, void>, bytes: number): void {
+    if (this.#isClosed || this.#isEnding) return
+    this.#queue.add({ chunks, bytes })
+    this.waitingBytes += bytes
+    this.#pool.waitingBytes += bytes
+    this.#start()
+  }
+
+  /** Ends the response after all messages. */
+  end(): void {
+    this.#isEnding = true
+    this.#start()
+  }
+
+  #start(): void {
+    // The status has been sent, so only a broken connection can tell the client of an error.
+    if (!this.#isWriting) this.#writeAll().catch(() => this.#response.destroy())
+  }
+
+  async #writeAll(): Promise<void> {
+    this.#isWriting = true
+    while (this.#queue.size > 0) {
+      const { drained } = await this.#pool.turns.result(this.#connection, () => this.#writeSome())
+      await drained
+      if (!this.#isClosed) this.#progressed()
+    }
+    this.#isWriting = false
+    if (this.#isEnding && !this.#isClosed) this.#response.end()
+  }
+
+  #writeSome(): { readonly drained?: Promise<void> } {
+    const response = this.#response
+    let hasRoom = true
+    let [bytes, count] = [0, 0]
+    // Otherwise Node would call the system after this turn, where the time is not counted.
+    response.cork()
+    for (const message of this.#queue) {
+      while (bytes < WRITE_BYTES && count < CHUNKS_PER_STEP) {
+        const { done, value } = message.chunks.next()
+        if (done === true) {
+          this.#remove(message)
+          break
+        }
+        count++
+        bytes += value.length
+        if (value.length > 0) hasRoom = response.write(value)
+      }
+      if (this.#queue.has(message)) break
+    }
+    const drained = hasRoom ? undefined : new Promise<void>((resolve) => (this.#drained = resolve))
+    response.uncork()
+    return drained === undefined || this.#isClosed ? {} : { drained }
+  }
+
+  #remove(message: Message): void {
+    if (!this.#queue.delete(message)) return
+    this.waitingBytes -= message.bytes
+    this.#pool.waitingBytes -= message.bytes
+  }
+}

@@ -1,0 +1,274 @@
+import { isInParts, type Outgoing } from '../../rpc/message-framing.ts'
+import type { Field, JsonCodec } from './codec.ts'
+
+/** A piece of JSON. */
+export type Chunk = string | Uint8Array
+
+/** JSON is produced in chunks of about this many characters. */
+const CHUNK_LENGTH = 64 * 1024
+/** The bytes that make a chunk in base64. A multiple of 3, so that no padding comes in between. */
+const BASE64_BYTES = (CHUNK_LENGTH / 4) * 3
+/** The search for the fields of a message is interrupted after this many. */
+const FIELDS_PER_STEP = 8192
+/** The parts of a watch response are converted once for all watches if they have at least this many bytes. */
+const SHARED_BYTES = 256
+
+const WATCH_RESPONSE = 'etcdserverpb.WatchResponse'
+const EVENT = 'mvccpb.Event'
+/** `events` is the last field of a WatchResponse. */
+const EVENTS_FIELD = 11
+const LENGTH_DELIMITED = 2
+
+/** The steps of a conversion. The caller takes the text that has accumulated. */
+type Steps = Generator<void, void, void>
+
+interface Output {
+  text: string
+}
+
+/** A part of a watch response. */
+interface WatchPart {
+  /** All fields but the events, encoded. */
+  readonly others: readonly Uint8Array[]
+  /** The events with commas between them, as far as any watch has needed them; undefined if there are none. */
+  readonly events: { readonly chunks: Chunk[]; readonly rest: Iterator<string, void> } | undefined
+}
+
+/**
+ * Converts encoded responses to JSON, as protobuf's JSON mapping says, with the names of the .proto files. Numbers of 64 bits
+ * are strings, bytes are base64, and what is empty is left out. Each chunk takes little time, and is made only when it is asked
+ * for. Chunks may be empty.
+ */
+export class JsonResponses {
+  readonly #codec: JsonCodec
+  readonly #watchParts = new WeakMap<Uint8Array, WatchPart>()
+
+  constructor(codec: JsonCodec) {
+    this.#codec = codec
+  }
+
+  /** The JSON of a message between two texts. @param type its full name, such as `etcdserverpb.RangeResponse` */
+  chunks(type: string, message: Outgoing, before = '', after = ''): Generator<Chunk, void, void> {
+    const parts = isInParts(message) ? message : [message]
+    if (type === WATCH_RESPONSE && parts.some(({ length }) => length >= SHARED_BYTES))
+      return this.#watchResponse(parts, before, after)
+    const reader = new PartsReader(parts)
+    const out = { text: before }
+    return chunksOf(this.#message(type, reader, reader.length, out), out, after)
+  }
+
+  /** Each part must consist of whole fields. Watches that get the same events have the same parts, and share their JSON. */
+  *#watchResponse(parts: readonly Uint8Array[], before: string, after: string): Generator<Chunk, void, void> {
+    const known = parts.map((part) => this.#watchPart(part))
+    const others = new PartsReader(known.flatMap((part) => part.others))
+    const out = { text: '' }
+    const head = [...chunksOf(this.#message(WATCH_RESPONSE, others, others.length, out), out)].join('')
+    let pending = before + head.slice(0, -1)
+    let hasEvents = false
+    for (const { events } of known) {
+      if (events === undefined) continue
+      pending += hasEvents ? ',' : `${head === '{}' ? '' : ','}"events":[`
+      hasEvents = true
+      for (let at = 0; ; at++) {
+        if (at === events.chunks.length) {
+          const { done, value } = events.rest.next()
+          if (done === true) break
+          // A socket copies a string, but not a buffer.
+          events.chunks.push(value.length < 4096 ? value : Buffer.from(value))
+        }
+        const chunk = events.chunks[at]!
+        if (typeof chunk === 'string') pending += chunk
+        else {
+          yield pending
+          pending = ''
+          yield chunk
+        }
+      }
+    }
+    yield `${pending}${hasEvents ? ']' : ''}}${after}`
+  }
+
+  #watchPart(bytes: Uint8Array): WatchPart {
+    let part = this.#watchParts.get(bytes)
+    if (part !== undefined) return part
+    const reader = new PartsReader([bytes])
+    const others: Uint8Array[] = []
+    let hasEvents = false
+    while (reader.at < bytes.length) {
+      const from = reader.at
+      if (reader.skipField() === EVENTS_FIELD) hasEvents = true
+      else others.push(bytes.subarray(from, reader.at))
+    }
+    const out = { text: '' }
+    const events = hasEvents ? { chunks: [], rest: chunksOf(this.#events(reader, out), out) } : undefined
+    part = { others, events }
+    if (bytes.length >= SHARED_BYTES) this.#watchParts.set(bytes, part)
+    return part
+  }
+
+  *#events(reader: PartsReader, out: Output): Steps {
+    let separator = ''
+    for (reader.at = 0; reader.at < reader.length;) {
+      if (reader.skipField() !== EVENTS_FIELD) continue
+      out.text += separator
+      separator = ','
+      const end = reader.at
+      reader.at = reader.valueAt
+      yield* this.#message(EVENT, reader, end, out)
+    }
+  }
+
+  /** Converts the message from the reader's position up to `end`, and leaves the reader there. */
+  *#message(type: string, reader: PartsReader, end: number, out: Output): Steps {
+    // JSON has the fields in the order of the .proto file, which need not be that of the encoding.
+    const first: number[] = []
+    const last: number[] = []
+    for (let count = 1; reader.at < end; count++) {
+      const { at } = reader
+      const number = reader.skipField()
+      first[number] ??= at
+      last[number] = at
+      if (count % FIELDS_PER_STEP === 0) yield
+    }
+    let separator = ''
+    out.text += '{'
+    for (const field of this.#codec.fieldsOf(type)) {
+      const lastAt = last[field.number]
+      if (lastAt === undefined) continue
+      const isList = field.label === 'LABEL_REPEATED'
+      const name = `${separator}"${field.name}":${isList ? '[' : ''}`
+      let count = 0
+      for (reader.at = isList ? first[field.number]! : lastAt; reader.at <= lastAt;) {
+        if (reader.skipField() !== field.number) continue
+        const to = reader.at
+        reader.at = reader.valueAt
+        if (field.type === 'TYPE_MESSAGE') {
+          out.text += count++ === 0 ? name : ','
+          yield* this.#message(this.#codec.nameOf(type, field.typeName), reader, to, out)
+        } else if (field.type === 'TYPE_BYTES') {
+          if (!isList && reader.at === to) continue
+          out.text += `${count++ === 0 ? name : ','}"`
+          for (; to - reader.at > BASE64_BYTES; yield) out.text += reader.text(BASE64_BYTES, 'base64')
+          out.text += `${reader.text(to - reader.at, 'base64')}"`
+        } else {
+          // Lists of numbers may be packed.
+          while (reader.at < to || field.type === 'TYPE_STRING') {
+            const value = this.#scalar(type, field, reader, to, isList)
+            if (value !== undefined) out.text += (count++ === 0 ? name : ',') + value
+            if (field.type === 'TYPE_STRING') break
+          }
+        }
+        if (out.text.length >= CHUNK_LENGTH) yield
+      }
+      if (count === 0) continue
+      if (isList) out.text += ']'
+      separator = ','
+    }
+    out.text += '}'
+    reader.at = end
+  }
+
+  /** Undefined for an empty value outside a list. */
+  #scalar(type: string, field: Field, reader: PartsReader, to: number, isList: boolean): string | undefined {
+    if (field.type === 'TYPE_STRING') {
+      const text = reader.text(to - reader.at, 'utf8')
+      return isList || (text !== '' && text !== '0') ? JSON.stringify(text) : undefined
+    }
+    // Up to seven bytes hold 49 bits, which a number has exactly.
+    const number = to - reader.at <= 7 ? reader.varint() : reader.longVarint(field.type.startsWith('TYPE_U'))
+    if (!isList && Number(number) === 0) return undefined
+    if (field.type === 'TYPE_BOOL') return String(Number(number) !== 0)
+    if (field.type.endsWith('64')) return `"${number}"`
+    if (field.type !== 'TYPE_ENUM') return String(number)
+    const name = this.#codec.enumOf(type, field).find((each) => each.number === Number(number))?.name
+    return name === undefined ? String(number) : `"${name}"`
+  }
+}
+
+function* chunksOf(steps: Steps, out: Output, after = ''): Generator<string, void, void> {
+  while (steps.next().done !== true) {
+    const { text } = out
+    out.text = ''
+    yield text
+  }
+  yield out.text + after
+}
+
+/** Reads protobuf that this process has encoded, without joining its parts. */
+class PartsReader {
+  readonly length: number
+  /** The position of the next byte. */
+  at = 0
+  /** The position of the value of the field that was skipped last, after its tag and length. */
+  valueAt = 0
+  readonly #parts: readonly Uint8Array[]
+  #index = -1
+  #part: Buffer = Buffer.alloc(0)
+  /** The position of the current part. */
+  #start = 0
+
+  constructor(parts: readonly Uint8Array[]) {
+    this.#parts = parts
+    this.length = parts.reduce((sum, { length }) => sum + length, 0)
+  }
+
+  /** Returns the number of the field. etcd's API has no fields of fixed size. */
+  skipField(): number {
+    const tag = this.varint()
+    this.valueAt = this.at
+    const length = this.varint()
+    if ((tag & 7) === LENGTH_DELIMITED) {
+      this.valueAt = this.at
+      this.at += length
+    }
+    return tag >>> 3
+  }
+
+  varint(): number {
+    for (let value = 0, scale = 1; ; scale *= 128) {
+      const byte = this.#byte()
+      value += (byte & 127) * scale
+      if (byte < 128) return value
+    }
+  }
+
+  longVarint(isUnsigned: boolean): bigint {
+    for (let value = 0n, shift = 0n; ; shift += 7n) {
+      const byte = this.#byte()
+      value |= BigInt(byte & 127) << shift
+      if (byte < 128) return isUnsigned ? value : BigInt.asIntN(64, value)
+    }
+  }
+
+  text(length: number, encoding: 'base64' | 'utf8'): string {
+    const end = this.at + length
+    const pieces: Buffer[] = []
+    while (this.at < end) {
+      const from = this.#offset()
+      const to = Math.min(end - this.#start, this.#part.length)
+      this.at += to - from
+      if (to - from === length) return this.#part.toString(encoding, from, to)
+      pieces.push(this.#part.subarray(from, to))
+    }
+    return Buffer.concat(pieces).toString(encoding)
+  }
+
+  #byte(): number {
+    const offset = this.#offset()
+    this.at++
+    return this.#part[offset]!
+  }
+
+  /** Goes to the part with the next byte, and returns its offset there. */
+  #offset(): number {
+    const offset = this.at - this.#start
+    if (offset >= 0 && offset < this.#part.length) return offset
+    const parts = this.#parts
+    this.#index = Math.max(0, this.#index)
+    while (this.at < this.#start) this.#start -= parts[--this.#index]!.length
+    while (this.at >= this.#start + parts[this.#index]!.length) this.#start += parts[this.#index++]!.length
+    const { buffer, byteOffset, length } = parts[this.#index]!
+    this.#part = Buffer.from(buffer, byteOffset, length)
+    return this.at - this.#start
+  }
+}
