@@ -13,6 +13,8 @@ export function sizesFor(memoryBytes: number) {
     maxWaitingBytes: share(32, 64 * MIB),
     /** A count. Each waiting write has about a kilobyte of objects. */
     maxWaitingProposals: Math.min(65_536, Math.floor(memoryBytes / (32 * KIB))),
+    /** A count. Each watch has two to four kilobytes of objects. */
+    maxWatches: Math.min(1_000_000, Math.floor(memoryBytes / (16 * KIB))),
     logTailBytes: share(128, 8 * MIB),
     cacheBytes: share(64, 32 * MIB),
     maxConnections: Math.min(10_000, Math.floor(memoryBytes / (128 * KIB))),

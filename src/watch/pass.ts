@@ -71,6 +71,8 @@ export class Pass<Watcher extends Member> {
   /** Everything up to this revision was sent to all watchers. */
   sentUpTo: number
   size = 0
+  /** The number of changes that were read, wanted or not. */
+  changesRead = 0
   readonly #groups = new Map<string, Group<Watcher>>()
   readonly #plain = new Interests<Group<Watcher>>()
   readonly #withPrevious = new Interests<Group<Watcher>>()
@@ -182,6 +184,7 @@ export class Pass<Watcher extends Member> {
   #read(machine: StateMachine, { maxBytes, before }: StepLimits): [string, WatchEvent][] {
     const events: [string, WatchEvent][] = []
     const take: TakeChange = (change, place) => {
+      this.changesRead++
       const entry = entryOf(change)
       const key = keyOf(entry.key)
       const wantsPrevious = this.#withPrevious.has(key)

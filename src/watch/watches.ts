@@ -89,7 +89,9 @@ export class Watches {
   /** The other passes, ordered by place. Those after the live one wait for it. */
   readonly #passes: Pass<Watcher>[] = []
   readonly #tasks: Readonly<Record<'live' | 'catchUp' | 'move' | 'rights' | 'progress', Task>>
-  #catchUpSteps = 0
+  /** The number of changes that the other passes may read before the one that is furthest behind goes on. */
+  #credit = 0
+  #otherSteps = 0
   #timer: Timer | undefined
   #rights: Rights
 
@@ -303,6 +305,7 @@ export class Watches {
 
   *#catchUp(): Steps {
     for (let pass = this.#nextPass(); pass !== undefined; pass = this.#nextPass()) {
+      const isRearmost = pass === this.#passes[0]
       this.#removePass(pass)
       const other = this.#passAt(pass.place)
       if (other !== undefined) {
@@ -311,23 +314,26 @@ export class Watches {
         for (const watcher of small.watchers()) yield this.#transfer(watcher, large)
         pass = large
       }
+      const { changesRead } = pass
       yield* this.#advance(pass)
+      const cost = Math.max(1, pass.changesRead - changesRead)
+      this.#credit = isRearmost ? Math.min(this.#credit, 0) + cost : this.#credit - cost
       if (pass.size > 0) this.#addPass(pass)
       yield true
     }
   }
 
   /**
-   * The pass that is furthest behind gets every other step, and collects the others on its way. So all of them together cost at
-   * most two passes over the history. The remaining steps go to the one that is nearly done, and to any, so that none starves.
+   * The pass that is furthest behind does half of the reading, and collects the others on its way. So all of them together cost
+   * about two passes over the history at most. The other half goes to the one that is nearly done, and to each in turn.
    */
   #nextPass(): Pass<Watcher> | undefined {
     const { next, shown } = this.#head
     const ready = this.#indexOf({ next, shown: shown + 1 })
     if (ready === 0) return undefined
-    const step = this.#catchUpSteps++
-    if (step % 2 === 0) return this.#passes[0]
-    return this.#passes[step % 4 === 1 ? ready - 1 : (step >>> 2) % ready]
+    if (this.#credit <= 0) return this.#passes[0]
+    const step = this.#otherSteps++
+    return this.#passes[step % 2 === 0 ? ready - 1 : (step >>> 1) % ready]
   }
 
   /** Takes one step, and makes the watchers live if they have reached the head. */

@@ -37,6 +37,7 @@ describe('the configuration of a node', () => {
       maxEtcdRequestBytes,
       maxMixedKeyBytes,
       responseBytes,
+      maxWatches,
       ...rest
     } = config
     assert.deepEqual([id, dataDir], ['n1', 'balsa-data/n1'])
@@ -46,8 +47,9 @@ describe('the configuration of a node', () => {
     assert.deepEqual([maxEtcdRequestBytes, maxMixedKeyBytes], [undefined, 4096])
     for (const [key, value] of Object.entries(rest))
       assert.equal(value, SETTINGS[key as SettingKey].defaultValue, key)
-    assert.equal(Object.keys(config).length, SETTING_KEYS.length + 3)
+    assert.equal(Object.keys(config).length, SETTING_KEYS.length + 4)
     assert.equal(responseBytes, 256 * 1024 * 1024)
+    assert.equal(maxWatches, 1_000_000)
     assert.deepEqual(warnings, [])
     assert.ok(Object.isFrozen(config))
   })
