@@ -39,7 +39,15 @@ export class Interests<Each extends Interest> {
     const priority = this.#random
     const from = keyOf(each.range.from)
     const to = each.range.to === undefined ? NO_END : keyOf(each.range.to)
-    this.#root = insert(this.#root, { each, from, to, priority, maxTo: to, left: undefined, right: undefined })
+    this.#root = insert(this.#root, {
+      each,
+      from,
+      to,
+      priority,
+      maxTo: to,
+      left: undefined,
+      right: undefined,
+    })
     return priority
   }
 

@@ -251,7 +251,10 @@ export class Watches {
 
   #place(watcher: Watcher): void {
     const { from } = watcher
-    if (comparePlaces(from, this.#head) === 0 && lostChanges(from.next, this.#parts.state.machine) === undefined)
+    if (
+      comparePlaces(from, this.#head) === 0 &&
+      lostChanges(from.next, this.#parts.state.machine) === undefined
+    )
       return this.#goLive(watcher, progress(from.next - 1))
     this.#transfer(watcher, this.#passAt(from) ?? this.#addPass(new Pass(from)))
     this.#wakePasses()
@@ -353,7 +356,10 @@ export class Watches {
     }
     if (comparePlaces(pass.place, this.#head) < 0) {
       const ahead = this.#passes[this.#indexOf({ next: next + 1, shown: 0 })]
-      const before = Math.min(ahead?.place.next ?? Infinity, this.#tasks.live.isRunning ? this.#head.next : Infinity)
+      const before = Math.min(
+        ahead?.place.next ?? Infinity,
+        this.#tasks.live.isRunning ? this.#head.next : Infinity,
+      )
       const first = machine.compactedRevision > 0 ? machine.compactedRevision + 1 : 0
       yield* pass.step(machine, { maxBytes: CATCH_UP_STEP_BYTES, before, first }, this.#deliver)
     }
@@ -405,7 +411,7 @@ export class Watches {
     if (this.#open.size === 0) return
     this.#timer = this.#parts.clock.after(PROGRESS_MS, this.#tick)
     this.#tasks.progress.run()
-  }
+  };
 
   /** Tells those without news that there was none. A node that knows no leader is silent, so that they go elsewhere. */
   *#tellProgress(): Steps {

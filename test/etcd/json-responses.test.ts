@@ -26,18 +26,22 @@ function shown(type: string, message: Record<string, unknown>): object {
   const entries = codec.fieldsOf(type).flatMap((field) => {
     const value = message[field.name]
     if (!value || value === '0' || (value as unknown[]).length === 0) return []
-    return [[field.name, Array.isArray(value) ? value.map((item) => valueOf(field, item)) : valueOf(field, value)]]
+    return [
+      [field.name, Array.isArray(value) ? value.map((item) => valueOf(field, item)) : valueOf(field, value)],
+    ]
   })
   return Object.fromEntries(entries) as object
 }
 
 function messages(type: string, depth = 0): fc.Arbitrary<object> {
   const values = (field: Field): fc.Arbitrary<unknown> => {
-    if (field.type === 'TYPE_MESSAGE') return depth > 3 ? fc.constant({}) : messages(codec.nameOf(type, field.typeName), depth + 1)
+    if (field.type === 'TYPE_MESSAGE')
+      return depth > 3 ? fc.constant({}) : messages(codec.nameOf(type, field.typeName), depth + 1)
     if (field.type === 'TYPE_BYTES') return fc.nat(200).map((length) => Buffer.alloc(length, 'ä?~'))
     if (field.type === 'TYPE_STRING') return fc.constantFrom('', '0', 'a"\n', 'ü😀')
     if (field.type === 'TYPE_BOOL') return fc.boolean()
-    if (field.type === 'TYPE_INT64') return fc.constantFrom('0', '300', '-1', '9007199254740993', '562949953421311')
+    if (field.type === 'TYPE_INT64')
+      return fc.constantFrom('0', '300', '-1', '9007199254740993', '562949953421311')
     if (field.type === 'TYPE_UINT64') return fc.constantFrom('0', '1', '18446744073709551615')
     return field.type === 'TYPE_ENUM' ? fc.nat(3) : fc.constantFrom(0, 2 ** 32 - 1)
   }
@@ -48,7 +52,8 @@ function messages(type: string, depth = 0): fc.Arbitrary<object> {
   return fc.record(Object.fromEntries(fields), { requiredKeys: [] })
 }
 
-const textOf = (chunks: Iterable<Chunk>): string => [...chunks].map((chunk) => Buffer.from(chunk).toString()).join('')
+const textOf = (chunks: Iterable<Chunk>): string =>
+  [...chunks].map((chunk) => Buffer.from(chunk).toString()).join('')
 
 describe('JSON responses', () => {
   it('are what the generic decoder gives, for every method and however the message is split', () => {
@@ -63,6 +68,12 @@ describe('JSON responses', () => {
           const parts = cuts.map((from, at) => bytes.subarray(from, cuts[at + 1]))
           const wanted = JSON.stringify(shown(type, method.responseDeserialize(bytes) as never))
           assert.equal(textOf(responses.chunks(type, parts)), wanted)
+          if (bytes.length === 0) continue
+          const chunksOf = responses.inSlices(type, bytes.length)
+          let text = ''
+          for (let at = 0; at < bytes.length; at += 1 + 5 * i)
+            text += textOf(chunksOf(bytes.subarray(at, at + 1 + 5 * i)))
+          assert.equal(text, wanted)
         }
       }
     }
@@ -74,9 +85,16 @@ describe('JSON responses', () => {
     const events = [{ kv: { value: Buffer.alloc(300_000, 'abcde') } }, { type: 1 }]
     const shared = method.responseSerialize({ header: { revision: 7 }, events })
     const [one, other] = ['1', '2'].map((id) => {
-      const parts = [method.responseSerialize({ watch_id: id }), shared, method.responseSerialize({ events: [{}] })]
+      const parts = [
+        method.responseSerialize({ watch_id: id }),
+        shared,
+        method.responseSerialize({ events: [{}] }),
+      ]
       const chunks = [...responses.chunks(type, parts)]
-      assert.equal(textOf(chunks), JSON.stringify(shown(type, method.responseDeserialize(Buffer.concat(parts)) as never)))
+      assert.equal(
+        textOf(chunks),
+        JSON.stringify(shown(type, method.responseDeserialize(Buffer.concat(parts)) as never)),
+      )
       return chunks.filter(({ length }) => length > 200)
     })
     assert.ok(one!.length > 4 && one!.every((chunk, i) => typeof chunk !== 'string' && chunk === other![i]))
@@ -84,7 +102,10 @@ describe('JSON responses', () => {
 
   it('are produced as the client reads, and no more once it has left', async () => {
     const writes: (() => void)[] = []
-    const response = new Writable({ highWaterMark: 1, write: (_bytes, _encoding, done) => void writes.push(done) })
+    const response = new Writable({
+      highWaterMark: 1,
+      write: (_bytes, _encoding, done) => void writes.push(done),
+    })
     const pool = { turns: new Turns(new ManualClock()), waitingBytes: 0 }
     let produced = 0
     function* chunks(): Generator<string> {

@@ -395,10 +395,13 @@ describe('watches', () => {
     machine.changesFrom = (...place) => {
       const cursor = changesFrom(...place)!
       const advance = cursor.advance.bind(cursor)
-      cursor.advance = (bytes, take, before) => advance(bytes, (...change) => void (reads++, take(...change)), before)
+      cursor.advance = (bytes, take, before) =>
+        advance(bytes, (...change) => void (reads++, take(...change)), before)
       return cursor
     }
-    const all = Array.from({ length: 100 }, (_, i) => setting.watch({ from: `k${i}!`, to: `k${i}#`, revision: 2 + i }))
+    const all = Array.from({ length: 100 }, (_, i) =>
+      setting.watch({ from: `k${i}!`, to: `k${i}#`, revision: 2 + i }),
+    )
     await setting.clock.settle()
     for (const { client } of all) assert.equal(client.take().filter((line) => line.endsWith('=v')).length, 4)
     assert.ok(reads <= 1200, `${reads} changes were read`)
@@ -445,8 +448,16 @@ describe('watches', () => {
   it('get what a naive model gets, however they are interrupted', async () => {
     const key = fc.constantFrom('a', 'b', 'c', 'd', 'e')
     const action = fc.oneof(
-      { weight: 3, arbitrary: fc.record({ put: fc.uniqueArray(key, { minLength: 1 }), isLarge: fc.boolean() }) },
-      fc.record({ from: key, to: fc.option(key, { nil: undefined }), back: fc.integer({ min: -2, max: 20 }), previous: fc.boolean() }),
+      {
+        weight: 3,
+        arbitrary: fc.record({ put: fc.uniqueArray(key, { minLength: 1 }), isLarge: fc.boolean() }),
+      },
+      fc.record({
+        from: key,
+        to: fc.option(key, { nil: undefined }),
+        back: fc.integer({ min: -2, max: 20 }),
+        previous: fc.boolean(),
+      }),
       fc.record({ toggle: fc.nat() }),
       { weight: 2, arbitrary: fc.record({ turns: fc.nat(4) }) },
       fc.record({ rare: fc.constantFrom('close', 'compact', 'tick', 'tick'), which: fc.nat() }),
@@ -462,13 +473,17 @@ describe('watches', () => {
       clock.soon = (run) => void due.push(run)
       const history: { revision: number; key: string; line: string; was: string }[] = []
       const values = new Map<string, string>()
-      const all: (ReturnType<Setting['watch']> & { start: number; isClosed: boolean; wanted(): string[] })[] = []
+      const all: (ReturnType<Setting['watch']> & { start: number; isClosed: boolean; wanted(): string[] })[] =
+        []
       for (const action of actions) {
         const { revision, compactedRevision } = setting.machine
         if ('put' in action) {
           const text = `${revision}`.padEnd(9, '.')
           const value = bytes(text.padEnd(action.isLarge ? 70_000 : 0))
-          setting.replica.run({ type: 'putMany', puts: action.put.toSorted().map((key) => ({ key: bytes(key), value })) })
+          setting.replica.run({
+            type: 'putMany',
+            puts: action.put.toSorted().map((key) => ({ key: bytes(key), value })),
+          })
           for (const key of action.put.toSorted()) {
             const was = values.has(key) ? ` was ${values.get(key)}` : ''
             history.push({ revision: revision + 1, key, line: `${revision + 1} ${key}=${text}`, was })
@@ -483,7 +498,12 @@ describe('watches', () => {
               .filter(({ revision, key }) => revision >= start && key >= from && key < to)
               .map(({ line, was }) => line + (previous ? was : ''))
           for (let copy = 0; copy < 3; copy++)
-            all.push({ ...setting.watch({ from, to, previous, revision: start }), start, isClosed: false, wanted })
+            all.push({
+              ...setting.watch({ from, to, previous, revision: start }),
+              start,
+              isClosed: false,
+              wanted,
+            })
         } else if ('turns' in action) {
           for (let turn = 0; turn < action.turns; turn++) for (const run of due.splice(0)) run()
         } else if ('toggle' in action) {

@@ -5,7 +5,7 @@ import { authorizationIn, needsLeader, traceIn } from '../../rpc/caller-headers.
 import type { CallStatus } from '../../rpc/trailers.ts'
 import { isInParts, type Outgoing } from '../../rpc/message-framing.ts'
 import { Turns } from '../../rpc/turns.ts'
-import type { UnaryCall } from '../../rpc/unary-call.ts'
+import type { ResponseBody, UnaryCall } from '../../rpc/unary-call.ts'
 import { ETCD_CLUSTER_VERSION, ETCD_VERSION } from '../admin/maintenance.ts'
 import { type Method, methodsOf } from '../messages.ts'
 import type { EtcdServices } from '../services.ts'
@@ -118,12 +118,36 @@ export function jsonGateway(services: EtcdServices): JsonGateway {
       }
       const local = new LocalCall(method.path, requests[0]!, caller, {
         answer: (answer) => respond(response, responseType, answer, caller),
+        answerInSlices: (length) => respondInSlices(response, responseType, length, caller),
         fail: (why) => refuse(response, why),
       })
       services.unary.get(method.path)!(local)
     } catch (error) {
       if (!(error instanceof JsonError)) throw error
       refuse(response, { code: status.INVALID_ARGUMENT, details: error.message })
+    }
+  }
+
+  /** The read that writes the slices keeps its part of the node's budget, and ends if the client stalls. */
+  function respondInSlices(
+    response: PlainResponse,
+    type: string,
+    length: number,
+    { connection }: Caller,
+  ): ResponseBody {
+    const chunksOf = responses.inSlices(type, length)
+    let written = (): void => {}
+    response.writeHead(200, { 'Content-Type': JSON_TYPE })
+    const body = new BodyWriter(response, pool, connection, () => {
+      if (body.waitingBytes === 0) written()
+    })
+    return {
+      write(slice) {
+        if (slice.length === 0) return undefined
+        body.add(chunksOf(slice), slice.length)
+        return new Promise((resolve) => (written = resolve))
+      },
+      end: () => body.end(),
     }
   }
 
@@ -199,6 +223,9 @@ function callerOf(request: PlainRequest, response: PlainResponse): Caller {
     authorization: authorizationIn(headersOf(request)),
     needsLeader: needsLeader(headersOf(request)),
     trace: traceIn(headersOf(request)),
+    get cancelled() {
+      return response.destroyed
+    },
     whenCancelled: (run) => void (cancelled = run),
   }
 }
@@ -213,7 +240,8 @@ function refuse(response: PlainResponse, { code, details }: CallStatus): void {
 }
 
 function end(response: PlainResponse, code: number, type: string, text: string): void {
-  if (response.headersSent) return void response.end()
+  // A body that ended normally would look complete.
+  if (response.headersSent) return void response.destroy()
   response.writeHead(code, { 'Content-Type': type, 'Content-Length': Buffer.byteLength(text) })
   response.end(text)
 }
@@ -309,7 +337,8 @@ class JsonStream implements EtcdStream {
 
   finish({ code, details }: CallStatus): void {
     this.#begin(code === status.OK ? 200 : (HTTP_STATUS[code] ?? 500))
-    if (code !== status.OK) this.#body.add([`${JSON.stringify({ error: { code, message: details } })}\n`].values(), 0)
+    if (code !== status.OK)
+      this.#body.add([`${JSON.stringify({ error: { code, message: details } })}\n`].values(), 0)
     this.#body.end()
   }
 
@@ -343,15 +372,16 @@ class LocalCall implements UnaryCall {
   readonly authorization: string | undefined
   readonly trace: Caller['trace']
   readonly answer: (response: Outgoing) => void
+  readonly answerInSlices: (length: number) => ResponseBody
   readonly fail: (why: CallStatus) => void
   readonly #caller: Caller
 
-  /** @param ended one of the two is called, once */
+  /** @param ended how the call ends */
   constructor(
     path: string,
     request: Uint8Array,
     caller: Caller,
-    ended: { answer(response: Outgoing): void; fail(why: CallStatus): void },
+    ended: Pick<LocalCall, 'answer' | 'answerInSlices' | 'fail'>,
   ) {
     this.path = path
     this.request = request
@@ -361,9 +391,14 @@ class LocalCall implements UnaryCall {
     this.peerName = caller.peerName
     this.authorization = caller.authorization
     this.trace = caller.trace
-    this.answer = (response) => ended.answer(response)
-    this.fail = (why) => ended.fail(why)
+    this.answer = ended.answer
+    this.answerInSlices = ended.answerInSlices
+    this.fail = ended.fail
     this.#caller = caller
+  }
+
+  get cancelled(): boolean {
+    return this.#caller.cancelled === true
   }
 
   whenCancelled(run: () => void): void {

@@ -18,12 +18,16 @@ const EVENT = 'mvccpb.Event'
 /** `events` is the last field of a WatchResponse. */
 const EVENTS_FIELD = 11
 const LENGTH_DELIMITED = 2
+/** The size of a tag and a varint at most. */
+const MAX_HEAD_BYTES = 15
 
 /** The steps of a conversion. The caller takes the text that has accumulated. */
 type Steps = Generator<void, void, void>
 
 interface Output {
   text: string
+  /** True while the conversion waits for bytes that have not arrived. */
+  isWaiting?: boolean
 }
 
 /** A part of a watch response. */
@@ -55,6 +59,24 @@ export class JsonResponses {
     const reader = new PartsReader(parts)
     const out = { text: before }
     return chunksOf(this.#message(type, reader, reader.length, out), out, after)
+  }
+
+  /**
+   * Converts a message of `length` bytes that arrives in slices. Its fields must be in the order of the .proto file. Returns the
+   * function that takes the next slice, and gives the JSON up to there. That must be used up before the next call.
+   */
+  inSlices(type: string, length: number): (slice: Uint8Array) => Generator<Chunk, void, void> {
+    const reader = new PartsReader([])
+    const out: Output = { text: '' }
+    const chunks = chunksOf(this.#message(type, reader, length, out), out)
+    return function* (slice) {
+      reader.append(slice)
+      for (out.isWaiting = false; !out.isWaiting;) {
+        const { done, value } = chunks.next()
+        if (done === true) return
+        yield value
+      }
+    }
   }
 
   /** Each part must consist of whole fields. Watches that get the same events have the same parts, and share their JSON. */
@@ -123,7 +145,8 @@ export class JsonResponses {
     // JSON has the fields in the order of the .proto file, which need not be that of the encoding.
     const first: number[] = []
     const last: number[] = []
-    for (let count = 1; reader.at < end; count++) {
+    const isWhole = end <= reader.length
+    for (let count = 1; isWhole && reader.at < end; count++) {
       const { at } = reader
       const number = reader.skipField()
       first[number] ??= at
@@ -133,15 +156,23 @@ export class JsonResponses {
     let separator = ''
     out.text += '{'
     for (const field of this.#codec.fieldsOf(type)) {
-      const lastAt = last[field.number]
+      const lastAt = isWhole ? last[field.number] : end - 1
       if (lastAt === undefined) continue
       const isList = field.label === 'LABEL_REPEATED'
       const name = `${separator}"${field.name}":${isList ? '[' : ''}`
       let count = 0
-      for (reader.at = isList ? first[field.number]! : lastAt; reader.at <= lastAt;) {
-        if (reader.skipField() !== field.number) continue
+      if (isWhole) reader.at = isList ? first[field.number]! : lastAt
+      while (reader.at <= lastAt) {
+        const { at } = reader
+        if (!isWhole) yield* arrival(reader, Math.min(end, at + MAX_HEAD_BYTES), out)
+        if (reader.skipField() !== field.number) {
+          if (isWhole) continue
+          reader.at = at
+          break
+        }
         const to = reader.at
         reader.at = reader.valueAt
+        if (!isWhole && field.type !== 'TYPE_MESSAGE') yield* arrival(reader, to, out)
         if (field.type === 'TYPE_MESSAGE') {
           out.text += count++ === 0 ? name : ','
           yield* this.#message(this.#codec.nameOf(type, field.typeName), reader, to, out)
@@ -164,6 +195,7 @@ export class JsonResponses {
       if (isList) out.text += ']'
       separator = ','
     }
+    if (!isWhole && reader.at < end) throw new Error(`the fields of a ${type} are out of order`)
     out.text += '}'
     reader.at = end
   }
@@ -185,6 +217,13 @@ export class JsonResponses {
   }
 }
 
+function* arrival(reader: PartsReader, end: number, out: Output): Steps {
+  while (reader.length < end) {
+    out.isWaiting = true
+    yield
+  }
+}
+
 function* chunksOf(steps: Steps, out: Output, after = ''): Generator<string, void, void> {
   while (steps.next().done !== true) {
     const { text } = out
@@ -196,13 +235,14 @@ function* chunksOf(steps: Steps, out: Output, after = ''): Generator<string, voi
 
 /** Reads protobuf that this process has encoded, without joining its parts. */
 class PartsReader {
-  readonly length: number
+  /** The position after the last byte that has arrived. */
+  length: number
   /** The position of the next byte. */
   at = 0
   /** The position of the value of the field that was skipped last, after its tag and length. */
   valueAt = 0
-  readonly #parts: readonly Uint8Array[]
-  #index = -1
+  #parts: readonly Uint8Array[]
+  #index = 0
   #part: Buffer = Buffer.alloc(0)
   /** The position of the current part. */
   #start = 0
@@ -210,6 +250,15 @@ class PartsReader {
   constructor(parts: readonly Uint8Array[]) {
     this.#parts = parts
     this.length = parts.reduce((sum, { length }) => sum + length, 0)
+  }
+
+  /** Adds a part, and forgets those before the position. */
+  append(part: Uint8Array): void {
+    this.#parts = [...this.#parts, part]
+    this.length += part.length
+    if (this.at < this.length) this.#offset()
+    this.#parts = this.#parts.slice(this.#index)
+    this.#index = 0
   }
 
   /** Returns the number of the field. etcd's API has no fields of fixed size. */
@@ -264,7 +313,6 @@ class PartsReader {
     const offset = this.at - this.#start
     if (offset >= 0 && offset < this.#part.length) return offset
     const parts = this.#parts
-    this.#index = Math.max(0, this.#index)
     while (this.at < this.#start) this.#start -= parts[--this.#index]!.length
     while (this.at >= this.#start + parts[this.#index]!.length) this.#start += parts[this.#index++]!.length
     const { buffer, byteOffset, length } = parts[this.#index]!
