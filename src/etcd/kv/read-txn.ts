@@ -108,9 +108,11 @@ async function stepParts(job: ReadJob, op: RequestOp, revision: number): Promise
     plan,
     cursorAt(job, plan.query, past || revision),
   )
-  fields.optionalBool(3, more)
-  fields.optionalUint(4, count)
-  return asField(1, [...parts, fields.finish()])
+  const rest = new Writer(16)
+  rest.optionalBool(3, more)
+  rest.optionalUint(4, count)
+  // The gateway converts the response as it passes, and so needs the fields in order.
+  return asField(1, [fields.finish(), ...parts, rest.finish()])
 }
 
 /** True if a condition holds for all keys of its range or, if there is none, for a key that does not exist. */
