@@ -98,7 +98,8 @@ spec:
             failureThreshold: 3
           resources:
             # No limit of processor time: a node that is throttled for an election time-out loses its leadership.
-            requests: { cpu: 500m, memory: 1Gi }
+            # A node sizes itself from its memory limit. 2Gi holds about seven million keys, and 512Mi one million.
+            requests: { cpu: 500m, memory: 512Mi }
             limits: { memory: 2Gi }
           securityContext:
             allowPrivilegeEscalation: false
