@@ -62,8 +62,9 @@ export class JsonResponses {
   }
 
   /**
-   * Converts a message of `length` bytes that arrives in slices. Its fields must be in the order of the .proto file. Returns the
-   * function that takes the next slice, and gives the JSON up to there. That must be used up before the next call.
+   * Converts a message of `length` bytes that arrives in slices. Its fields must be in the order of the .proto file, except
+   * within a KeyValue. Returns the function that takes the next slice, and gives the JSON up to there. That must be used up
+   * before the next call.
    */
   inSlices(type: string, length: number): (slice: Uint8Array) => Generator<Chunk, void, void> {
     const reader = new PartsReader([])
@@ -172,7 +173,9 @@ export class JsonResponses {
         }
         const to = reader.at
         reader.at = reader.valueAt
-        if (!isWhole && field.type !== 'TYPE_MESSAGE') yield* arrival(reader, to, out)
+        // Entries keep the order of fields that they have in Balsa's own responses, so each has to arrive completely.
+        if (!isWhole && (field.type !== 'TYPE_MESSAGE' || field.typeName.endsWith('KeyValue')))
+          yield* arrival(reader, to, out)
         if (field.type === 'TYPE_MESSAGE') {
           out.text += count++ === 0 ? name : ','
           yield* this.#message(this.#codec.nameOf(type, field.typeName), reader, to, out)
