@@ -36,6 +36,9 @@ const MOST_UNSENT_BYTES = 4 * 1024 * 1024
 const MAX_WAITING_REQUESTS = 64
 const MAX_WAITING_BYTES = 64 * 1024
 
+/** The watches of a stream that has ended are closed this many at a time. */
+const CLOSED_PER_STEP = 256
+
 export interface WatchParts {
   /** Requests are handled outside the turn in which they arrive, so they need turns of their own. */
   readonly turns: Pick<Turns, 'result'>
@@ -109,9 +112,24 @@ export class WatchStream implements IncomingListener {
   ended(): void {}
 
   closed(): void {
+    if (this.#isClosed) return
     this.#isClosed = true
     for (const timer of this.#timers) timer.cancel()
-    for (const watcher of this.#watchers.values()) watcher.close()
+    void this.#closeWatchers()
+  }
+
+  async #closeWatchers(): Promise<void> {
+    const rest = this.#watchers.values()
+    const closeSome = (): boolean => {
+      for (let count = 0; count < CLOSED_PER_STEP; count++) {
+        const { done, value } = rest.next()
+        if (done === true) return false
+        value.close()
+      }
+      return true
+    }
+    let hasMore = closeSome()
+    while (hasMore) hasMore = await this.#parts.turns.result(this.#stream.connection, closeSome)
     this.#watchers.clear()
   }
 
@@ -133,7 +151,9 @@ export class WatchStream implements IncomingListener {
 
   #create(request: WatchCreateRequest, user: string | undefined): void {
     const { node, callers, form, method } = this.#parts
-    const range = keyRangeOf(request.key.length > 0 ? request : { ...request, key: Buffer.alloc(1) })
+    const { from, to } = keyRangeOf(request.key.length > 0 ? request : { ...request, key: Buffer.alloc(1) })
+    // Copies, because a small Buffer keeps 8 KiB of Node's pool alive.
+    const range = { from: new Uint8Array(from), to: to && new Uint8Array(to) }
     if (this.#isClosed) return
     const refusal = node.replica.machine.rights.refusalOf(user, { read: [range], write: [] })
     if (refusal !== undefined) return this.#refuse(inGo(errorOf(refusal, isNamed(this.#stream))))
@@ -152,11 +172,11 @@ export class WatchStream implements IncomingListener {
         node,
         form,
         stream: this.#stream,
-        request,
+        request: { ...request, key: range.from, range_end: NO_BYTES },
         range,
         user,
         expiresAtMs,
-        id: method.responseSerialize(id === '0' ? {} : { watch_id: id }),
+        id: new Uint8Array(method.responseSerialize(id === '0' ? {} : { watch_id: id })),
         isCongested: this.#isCongested,
       },
       (last) => {

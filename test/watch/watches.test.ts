@@ -473,8 +473,11 @@ describe('watches', () => {
       clock.soon = (run) => void due.push(run)
       const history: { revision: number; key: string; line: string; was: string }[] = []
       const values = new Map<string, string>()
-      const all: (ReturnType<Setting['watch']> & { start: number; isClosed: boolean; wanted(): string[] })[] =
-        []
+      const all: (ReturnType<Setting['watch']> & {
+        start: number
+        isClosed: boolean
+        wanted: () => string[]
+      })[] = []
       for (const action of actions) {
         const { revision, compactedRevision } = setting.machine
         if ('put' in action) {
