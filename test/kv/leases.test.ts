@@ -1,10 +1,14 @@
 import assert from 'node:assert/strict'
+import { Readable } from 'node:stream'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { Level } from '../../src/kv/feature-level.ts'
+import { decodeMeta, encodeMeta, META_KEY } from '../../src/kv/layout.ts'
 import type { KvStateMachine } from '../../src/kv/state-machine.ts'
-import type { ApplyResult, Operation } from '../../src/kv/types.ts'
+import type { ApplyResult, Checkpoint, Operation } from '../../src/kv/types.ts'
 import { EntryKind } from '../../src/raft/types.ts'
+import { replayChanges } from '../../src/storage/backup/replaying.ts'
+import { successorOf } from '../../src/storage/state/inherited-state.ts'
 import { encodeExpiry } from '../../src/wire/expiry.ts'
 import { keyAfter } from '../../src/wire/range.ts'
 import {
@@ -452,6 +456,32 @@ describe('the stamp of a lease', () => {
     replica.store.write(changesOf(checkpoint))
     const { machine } = await Replica.restored(replica)
     assert.deepEqual([machine.leases.find(7n)!.renewedAtMs, machine.stateHash()], [1000, hash])
+  })
+
+  it('survives a restore, but from an archive, which lacks renewals, only that of an expiring key does', async () => {
+    const replica = await Replica.create()
+    replica.raise()
+    replica.run(grant(7n))
+    replica.machine.leases.grant(8n, 1000, 1, true)
+    replica.run(putWith(8n, 'k'))
+    stamp(replica, 1000)
+    replica.time(1500)
+    replica.checkpoint()
+    const timesOf = ({ leases, clusterTimeMs }: KvStateMachine) => [
+      leases.find(7n)!.renewedAtMs,
+      leases.find(8n)!.renewedAtMs,
+      clusterTimeMs,
+    ]
+    const { store } = await Replica.restored(replica)
+    const meta = successorOf(decodeMeta(store.get(META_KEY)!), { clusterId: bytes('old') })
+    store.write([[META_KEY, encodeMeta(meta)]])
+    assert.deepEqual(timesOf(await restore(store)), [1000, 1000, 1500])
+    const writeCheckpoint = (checkpoint: Checkpoint): void => replica.store.write(changesOf(checkpoint))
+    const base = Object.assign(replica.store, { writeCheckpoint }) as unknown as Parameters<
+      typeof replayChanges
+    >[0]
+    await replayChanges(base, { revision: replica.machine.revision, batches: Readable.from([]) })
+    assert.deepEqual(timesOf(await restore(replica.store)), [0, 1000, 1500])
   })
 
   it('is cleared if another cluster describes the lease, where it may have been renewed', async () => {
