@@ -5,6 +5,9 @@ import { FairQueue } from '../fair-queue.ts'
 /** Clients get this long before timers, the disk and other nodes have their turn, in milliseconds. */
 const TURN_MS = 4
 
+/** A shorter time between two pieces of work counts, too: it goes to the promises and socket writes that the first has caused. */
+const GAP_MS = 1
+
 /** Received bytes are processed in pieces of this size: about a hundred small requests. */
 const PIECE_BYTES = 16 * 1024
 
@@ -20,6 +23,7 @@ export class Turns {
   readonly #waiting = new FairQueue<() => void>()
   /** The time spent since other work last had a turn, in milliseconds. */
   #spentMs = 0
+  #endedAt = -Infinity
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -64,13 +68,16 @@ export class Turns {
     const began = this.#clock.now()
     work()
     const milliseconds = this.#clock.now() - began
-    this.#spentMs += milliseconds
+    const gapMs = began - this.#endedAt
+    this.#spentMs += milliseconds + (gapMs < GAP_MS ? gapMs : 0)
+    this.#endedAt = began + milliseconds
     return milliseconds
   }
 
   readonly #next = (): void => {
     const waiting = this.#waiting
     this.#spentMs = 0
+    this.#endedAt = -Infinity
     while (waiting.size > 0 && this.#spentMs < TURN_MS) waiting.charge(this.#time(waiting.shift()!))
     if (this.#spentMs >= TURN_MS) this.#clock.soon(this.#next)
     else waiting.clear()

@@ -27,7 +27,7 @@ function resultOf({ encode, decode }: Response): Codec<CommandResult> {
 function write<Asked extends Command>(request: Codec<Asked>, response: Response): Write {
   return {
     kind: 'command',
-    request: request as unknown as Codec<Command>,
+    request: request,
     response: resultOf(response),
     execute: (asked, { store }) => store.write(asked.body, asked, asked.bytes),
   }
@@ -126,7 +126,7 @@ export const KV_METHODS = withPaths({
         refusal('PERMISSION_DENIED', 'a token is not enough to set your password: log in with the old one'),
       )
     },
-  } satisfies Write as Write,
+  } satisfies Write,
   Rights: read(
     { encode: () => Buffer.alloc(0), decode: () => ({ ...LATEST, rights: true }) },
     {

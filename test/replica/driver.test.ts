@@ -498,3 +498,18 @@ describe('a state that cannot be read', () => {
     assert.ok(driven.failures[0] instanceof BrokenInvariantError)
   })
 })
+
+describe('a flood of writes beside an occasional one', () => {
+  it('goes into the log batch by batch, also if the followers are far away', async () => {
+    const driven = await Driven.leading(['n1', 'n2', 'n3'], { maxWaitingProposals: 1000 })
+    const { data, kind } = new RecordedWrite('k')
+    for (let i = 0; i <= 500; i++) driven.driver.write({ data, kind, session: i < 500 ? 1 : 2 })
+    const logged = (): number => driven.log.appends.flat().flatMap(({ entries }) => entries).length
+    const before = logged()
+    await driven.clock.advance(20)
+    const first = logged() - before
+    assert.ok(first > 50 && first < 150, `${first} entries`)
+    await driven.clock.advance(10)
+    assert.ok(logged() - before > first + 50, 'the next batch does not wait for the commit any longer')
+  })
+})

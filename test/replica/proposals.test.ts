@@ -155,6 +155,25 @@ describe('proposals', () => {
     assert.equal(large.hasRoomFor(ANY), false)
   })
 
+  it('go in one batch, but in small ones for a while once an occasional client is among them', () => {
+    const waiting = proposals(10_000, MiB)
+    const flood = (): void => {
+      for (let i = 0; i < 500; i++) waiting.add(call('', [], 100, 1))
+    }
+    flood()
+    assert.equal(waiting.next().length, 500)
+    waiting.placed(1)
+    assert.equal(waiting.shouldWait, false)
+    flood()
+    const occasional = call('', [], 100, 2)
+    waiting.add(occasional)
+    const batch = waiting.next()
+    assert.ok(batch.includes(occasional) && batch.length < 100, `${batch.length} writes`)
+    waiting.placed(501)
+    assert.equal(waiting.shouldWait, true)
+    assert.ok(waiting.next().length < 100)
+  })
+
   it('still admit other connections when one has filled the queue, and propose their writes first', () => {
     const waiting = proposals(1000, 16 * MiB)
     const from = (connection: number, bytes: number): PendingWrite => {

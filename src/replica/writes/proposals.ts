@@ -16,6 +16,13 @@ const BATCH_BYTES = 1024 * 1024
  */
 const UNCOMMITTED_BYTES = 4 * BATCH_BYTES
 
+/**
+ * A write waits until the batches before it are applied. So once a client with an occasional write has met one with many, this
+ * many batches have only about that many writes. Larger ones would have a higher throughput.
+ */
+const SHARED_BATCHES = 200
+const SHARED_BATCH_WRITES = 96
+
 /** When a limit of waiting requests is reached, clients that have not caused it are admitted up to this many times the limit. */
 export const RESERVE = 1.125
 
@@ -49,6 +56,8 @@ export class Proposals {
   #headIndex: LogIndex = 0
   #queuedBytes = 0
   #bytesInLog = 0
+  /** The number of batches that are still to be kept small. */
+  #sharedBatches = 0
   /** The sources of the writes that did not fit into the last batch. */
   #backlogged: ReadonlySet<unknown> = NO_SOURCES
 
@@ -61,19 +70,34 @@ export class Proposals {
     return this.#queued.length > 0 && this.#bytesInLog < UNCOMMITTED_BYTES
   }
 
+  /** True if the next batch should wait for the last one, so that writes queue here, where they take turns, and not in the log. */
+  get shouldWait(): boolean {
+    return this.#sharedBatches > 0 && this.#inLog.length - this.#head >= SHARED_BATCH_WRITES - 1
+  }
+
   /** Returns the writes to propose now, in order. The caller must then call `placed`. */
   next(): readonly PendingWrite[] {
-    if (this.#queuedBytes <= BATCH_BYTES) {
+    const maxBytes = this.#queued.length > SHARED_BATCH_WRITES ? this.#batchBytes() : BATCH_BYTES
+    if (this.#queuedBytes <= maxBytes) {
       this.#batch = this.#queued
       this.#queued = []
       this.#backlogged = NO_SOURCES
     } else {
-      const { batch, rest } = fairBatch(this.#queued, BATCH_BYTES)
+      const { batch, rest } = fairBatch(this.#queued, maxBytes)
       this.#batch = batch
       this.#queued = rest
       this.#backlogged = new Set(rest.map(sourceOf))
     }
     return this.#batch
+  }
+
+  /** The limit for the next batch of many writes. An eighth of them go at least, because choosing them takes a pass over all. */
+  #batchBytes(): number {
+    const { length } = this.#queued
+    if (isUneven(this.#queued)) this.#sharedBatches = SHARED_BATCHES
+    if (this.#sharedBatches === 0) return BATCH_BYTES
+    this.#sharedBatches--
+    return Math.min(BATCH_BYTES, this.#queuedBytes * Math.max(SHARED_BATCH_WRITES / length, 1 / 8))
   }
 
   get waiting(): number {
@@ -226,6 +250,17 @@ function waitingClasses(waiting: readonly PendingWrite[]): Uint8Array {
     if (source !== undefined) bytesOfSource.set(source, bytes)
     return 32 - Math.clz32(bytes)
   })
+}
+
+/** True if one client has a single write waiting, and another many. */
+function isUneven(waiting: readonly PendingWrite[]): boolean {
+  const counts = new Map<unknown, number>()
+  for (const write of waiting) {
+    const source = sourceOf(write)
+    if (source !== undefined && source !== OWN_SESSION) counts.set(source, (counts.get(source) ?? 0) + 1)
+  }
+  const all = [...counts.values()]
+  return all.includes(1) && all.some((count) => count >= SHARED_BATCH_WRITES / 4)
 }
 
 /** The client of a write: its session, which may outlast a connection, or else its connection. Undefined if it has neither. */
