@@ -32,6 +32,9 @@ const NOT_BY_DEFAULT = [
   'test/kv/past-model',
   'test/transport/peer-process',
   'test/scripts/runner',
+  'test/recorded/recovery',
+  'test/follow/recovery',
+  'test/server/warm-up',
   // `npm run verify` runs it.
   'test/architecture',
 ]
