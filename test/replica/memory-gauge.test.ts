@@ -74,8 +74,9 @@ describe('the memory limit', () => {
     assert.deepEqual([cacheBytes, maxUnwrittenBytes, responseBytes], [20 * MIB, 16 * MIB, 16 * MIB])
   })
 
-  it('can be set, and changes nothing from 4 GiB on', () => {
+  it('can be set, and changes only the number of watches from 4 GiB on', () => {
     const { config } = resolveConfig({ memoryBytes: 256 * MIB, flags: { memory: '4GiB' } })
-    assert.deepEqual({ ...config, memory: Infinity }, resolveConfig({}).config)
+    const unlimited = resolveConfig({}).config
+    assert.deepEqual({ ...config, memory: Infinity, maxWatches: unlimited.maxWatches }, unlimited)
   })
 })

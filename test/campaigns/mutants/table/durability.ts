@@ -59,8 +59,8 @@ export const DURABILITY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/state.ts',
-        find: `    const upTo = Math.min(this.#commitIndex, this.durability.persistedIndex)`,
-        replace: `    const upTo = this.#commitIndex`,
+        find: `    const upTo = Math.min(this.commitIndex, this.durability.persistedIndex)`,
+        replace: `    const upTo = this.commitIndex`,
       },
     ],
     caughtBy: model(3),

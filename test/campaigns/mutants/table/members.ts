@@ -18,7 +18,7 @@ export const MEMBERS: readonly Mutant[] = [
         file: 'src/raft/state.ts',
         find: `    const { configuration } = this.log.configuration
     if (this.#quorum`,
-        replace: `    const { configuration } = this.log.configurationsFrom(this.#commitIndex)[0]!
+        replace: `    const { configuration } = this.log.configurationsFrom(this.commitIndex)[0]!
     if (this.#quorum`,
       },
     ],

@@ -36,7 +36,7 @@ export const REPLICATION: readonly Mutant[] = [
       TRUNCATES_ALWAYS,
       {
         file: 'src/raft/state.ts',
-        find: `      previous.index >= this.#commitIndex,`,
+        find: `      previous.index >= this.commitIndex,`,
         replace: `      previous.index >= 0,`,
       },
     ],
@@ -224,7 +224,7 @@ export const REPLICATION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/state.ts',
-        find: `    if (index <= this.#commitIndex) return\n`,
+        find: `    if (index <= this.commitIndex) return\n`,
         replace: ``,
       },
     ],

@@ -8,7 +8,7 @@ export const SNAPSHOTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/state.ts',
-        find: `    if (position.index <= this.#commitIndex || this.#installing !== undefined) return\n`,
+        find: `    if (position.index <= this.commitIndex || this.#installing !== undefined) return\n`,
         replace: `    if (position.index <= this.log.boundary.index || this.#installing !== undefined) return\n`,
       },
     ],
