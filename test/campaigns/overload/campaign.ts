@@ -25,6 +25,8 @@ const MAX_SETTLE_MS = 5000
 const CLIENT_TIMEOUT_MS = 45_000
 /** Measuring goes on for this long after the heavy client has left, because cleaning up after it is work too. */
 const AFTERMATH_MS = 1000
+/** A short scenario is measured for this long. More would hide its stalls among undisturbed calls. */
+const MIN_SECONDS = 6
 
 /** Runs scenarios on one cluster, and replaces the cluster after a death or a failure. */
 export class Campaign implements AsyncDisposable {
@@ -101,7 +103,8 @@ export class Campaign implements AsyncDisposable {
     const outcome = await this.#receive<string>(heavyClient, timeoutMs, 'unfinished')
     const heavy = { outcome, seconds: (performance.now() - began) / 1000 }
     await endProcess(heavyClient, 'SIGKILL')
-    await sleep(Math.max(AFTERMATH_MS, (seconds - heavy.seconds) * 1000), undefined, { signal: this.#signal })
+    const leftMs = (Math.min(seconds, MIN_SECONDS) - heavy.seconds) * 1000
+    await sleep(Math.max(AFTERMATH_MS, leftMs), undefined, { signal: this.#signal })
 
     for (const child of goodClients) child.send('stop')
     const clients = await Promise.all(goodClients.map((child) => this.#receive<Observations>(child)))
