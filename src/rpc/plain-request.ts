@@ -28,6 +28,8 @@ export function connectionOf({ connectionNumber, socket }: PlainRequest): number
 /** The response to such a request. Node's `ServerResponse` is one, too. */
 export interface PlainResponse extends Writable {
   readonly headersSent: boolean
+  /** Only with HTTP/1.1: true while Node frames what is written as chunks. */
+  chunkedEncoding?: boolean
   /** Sets a header that is sent beside those of `writeHead`. */
   setHeader(name: string, value: string): unknown
   writeHead(status: number, headers: OutgoingHttpHeaders): unknown

@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict'
+import { connect } from 'node:net'
 import { after, before, describe, it } from 'node:test'
 import { JsonCodec } from '../../src/etcd/json/codec.ts'
 import { loadEtcdProtos, type Method } from '../../src/etcd/messages.ts'
 import { startLiveNode, type LiveNode } from '../support/live-cluster.ts'
+import { until } from '../support/until.ts'
 
 interface MessageType {
   readonly field: readonly { readonly name: string; readonly type: string; readonly label: string }[]
@@ -159,6 +161,37 @@ describe("etcd's JSON", () => {
       assert.deepEqual(await linesOf(await post('lease/keepalive', '')), [])
       // Nothing is done if one of them is wrong.
       assert.equal((await post('lease/keepalive', '{"ID":7}{"ID":"x"}')).status, 400)
+    })
+
+    it('each message of a stream is exactly one HTTP chunk, because clients parse chunk by chunk', async () => {
+      const [host, port] = node.clientAddress.split(':')
+      const socket = connect(Number(port), host)
+      const key = btoa('chunks')
+      const body = JSON.stringify({ create_request: { key } }).repeat(2)
+      socket.write(
+        `POST /v3/watch HTTP/1.1\r\nHost: ${node.clientAddress}\r\nContent-Length: ${body.length}\r\n\r\n${body}`,
+      )
+      let received = ''
+      socket.on('data', (bytes: Buffer) => (received += bytes.toString()))
+      const arrived = (count: number) => until('the messages', () => received.split('}\n\r\n').length > count)
+      await arrived(2)
+      const value = Buffer.alloc(200_000, 'v').toString('base64')
+      await (
+        await fetch(`http://${node.clientAddress}/v3/kv/put`, {
+          method: 'POST',
+          body: JSON.stringify({ key, value }),
+        })
+      ).text()
+      await arrived(4)
+      socket.destroy()
+      const lines = received.slice(received.indexOf('\r\n\r\n') + 4, -2).split('\r\n')
+      const values = []
+      for (let i = 0; i < lines.length; i += 2) {
+        assert.equal(parseInt(lines[i]!, 16), lines[i + 1]!.length)
+        const { result } = JSON.parse(lines[i + 1]!) as { result: { events?: { kv: { value: string } }[] } }
+        values.push(result.events?.[0]!.kv.value)
+      }
+      assert.deepEqual(values, [undefined, undefined, value, value])
     })
 
     it('watches begin and end', async () => {

@@ -35,6 +35,7 @@ export class BodyWriter {
   #isWriting = false
   #isEnding = false
   #isClosed: boolean
+  #isFramedHere = false
   #drained: (() => void) | undefined
 
   /** @param progressed is called after the client has taken something, and never during a call of a method */
@@ -65,6 +66,17 @@ export class BodyWriter {
     this.#start()
   }
 
+  /**
+   * Like `add`, and makes the message exactly one chunk of HTTP/1.1, because clients such as etcd3gw parse each chunk as JSON.
+   * Node would make a chunk of each write, or of all corked ones. Do not mix it with `add`.
+   */
+  addWhole(chunks: Iterator<Chunk, void>, bytes: number): void {
+    this.#isFramedHere ||= this.#response.chunkedEncoding === true
+    if (!this.#isFramedHere) return this.add(chunks, bytes)
+    if (!this.#isEnding) this.#response.chunkedEncoding = false
+    this.add(framed(chunks), bytes)
+  }
+
   /** Ends the response after all messages. */
   end(): void {
     this.#isEnding = true
@@ -84,7 +96,10 @@ export class BodyWriter {
       if (!this.#isClosed) this.#progressed()
     }
     this.#isWriting = false
-    if (this.#isEnding && !this.#isClosed) this.#response.end()
+    if (!this.#isEnding || this.#isClosed) return
+    // Node writes the last chunk.
+    if (this.#isFramedHere) this.#response.chunkedEncoding = true
+    this.#response.end()
   }
 
   #writeSome(): { readonly drained?: Promise<void> } {
@@ -116,4 +131,18 @@ export class BodyWriter {
     this.waitingBytes -= message.bytes
     this.#pool.waitingBytes -= message.bytes
   }
+}
+
+/** One chunk of HTTP/1.1 (RFC 9112, section 7.1). Its pieces are not copied, because watches share them. */
+function* framed(chunks: Iterator<Chunk, void>): Generator<Chunk, void, void> {
+  const pieces: Chunk[] = []
+  let length = 0
+  for (let next = chunks.next(); next.done !== true; next = chunks.next()) {
+    // Lets the writer end its step.
+    if (pieces.push(next.value) > 1) yield ''
+    length += Buffer.byteLength(next.value)
+  }
+  const [head, [first]] = [`${length.toString(16)}\r\n`, pieces]
+  if (pieces.length === 1 && typeof first === 'string') yield `${head}${first}\r\n`
+  else yield* [head, ...pieces, '\r\n']
 }

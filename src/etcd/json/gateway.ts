@@ -323,7 +323,7 @@ class JsonStream implements EtcdStream {
 
   send(message: Outgoing): void {
     this.#begin(200)
-    this.#body.add(this.#lineOf(message), sizeOf(message) + MESSAGE_OVERHEAD)
+    this.#body.addWhole(this.#lineOf(message), sizeOf(message) + MESSAGE_OVERHEAD)
   }
 
   end(): void {
@@ -338,7 +338,7 @@ class JsonStream implements EtcdStream {
   finish({ code, details }: CallStatus): void {
     this.#begin(code === status.OK ? 200 : (HTTP_STATUS[code] ?? 500))
     if (code !== status.OK)
-      this.#body.add([`${JSON.stringify({ error: { code, message: details } })}\n`].values(), 0)
+      this.#body.addWhole([`${JSON.stringify({ error: { code, message: details } })}\n`].values(), 0)
     this.#body.end()
   }
 
