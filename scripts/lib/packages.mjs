@@ -88,5 +88,12 @@ async function writeClient(root, place) {
   // Only the pages that the comments and messages name: with all, the package would be too large.
   const types = readFileSync(join(dist, 'index.d.ts'), 'utf8') + readFileSync(join(dist, 'index.cjs'), 'utf8')
   mkdirSync(join(place, 'docs'))
-  for (const [page] of types.matchAll(/docs\/[a-z-]+\.md/g)) copyFileSync(join(root, page), join(place, page))
+  for (const [page] of types.matchAll(/docs\/[a-z-]+\.md/g)) {
+    // The padding of table cells is up to a third of a page.
+    const text = readFileSync(join(root, page), 'utf8')
+    writeFileSync(
+      join(place, page),
+      text.replaceAll(/^\|.*/gm, (row) => row.replaceAll(/ {2,}\|/g, ' |')),
+    )
+  }
 }
