@@ -176,8 +176,7 @@ export class Puller {
     const { replica, source } = this.#parts
     const { leases, mirroring, revision } = replica.machine
     const ended = new Set<bigint>()
-    for (const lease of leases.all())
-      if (lease.size === 0 && isOfSource(mirroring, lease)) ended.add(lease.id)
+    for (const lease of leases.keyless()) if (isOfSource(mirroring, lease)) ended.add(lease.id)
     for (const { id } of await source.leases([...ended])) ended.delete(id)
     if (ended.size > 0)
       await this.#propose({

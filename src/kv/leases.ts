@@ -42,6 +42,7 @@ export class Leases {
   readonly #hash = new SetHash()
   readonly #leases = new Map<bigint, Lease>()
   readonly #ids = new SortedIds()
+  readonly #keyless = new Set<Lease>()
   /** By cell. */
   readonly #keys = new Map<number, LeasedKey>()
   /** Those that were changed since the last checkpoint was frozen. They are copies, because a checkpoint is encoded later. */
@@ -87,6 +88,10 @@ export class Leases {
 
   all(): IterableIterator<Lease> {
     return this.#leases.values()
+  }
+
+  keyless(): Iterable<Lease> {
+    return this.#keyless
   }
 
   *after(id: bigint): Iterable<Lease> {
@@ -194,6 +199,7 @@ export class Leases {
     const lease = this.#grantFrom(id, ttlMs, index, isOwn)
     lease.size = old?.size ?? 0
     lease.newest = old?.newest
+    if (lease.newest !== undefined) this.#keyless.delete(lease)
     for (let key = lease.newest; key !== undefined; key = key.older) key.lease = lease
     if (isOwn) this.#emptied.push(lease)
   }
@@ -201,6 +207,7 @@ export class Leases {
   #add(lease: Lease): void {
     this.#leases.set(lease.id, lease)
     this.#ids.add(lease.id)
+    if (!lease.isOwn) this.#keyless.add(lease)
     this.listener?.granted(lease)
     if (!lease.isOwn) this.touched?.add(lease.id)
     lease.addTo(this.#hash)
@@ -222,6 +229,7 @@ export class Leases {
     if (this.#leases.get(lease.id) !== lease) return
     this.#leases.delete(lease.id)
     this.#ids.delete(lease.id)
+    this.#keyless.delete(lease)
     this.listener?.removed(lease)
     lease.subtractFrom(this.#hash)
     if (!lease.isOwn) this.touched?.add(lease.id)
@@ -283,6 +291,7 @@ export class Leases {
     if (lease === undefined) return false
     const key = { cell, lease, older: lease.newest, newer: undefined }
     if (lease.newest !== undefined) lease.newest.newer = key
+    else this.#keyless.delete(lease)
     lease.newest = key
     lease.size += KEY_BYTES + keyLength
     this.#keys.set(cell, key)
@@ -300,6 +309,7 @@ export class Leases {
     lease.size -= KEY_BYTES + keyLength
     this.#keys.delete(cell)
     if (lease.isOwn && lease.newest === undefined) this.#emptied.push(lease)
+    else if (lease.newest === undefined) this.#keyless.add(lease)
     return lease.id
   }
 

@@ -38,6 +38,24 @@ function leaseOf(machine: KvStateMachine, key: string): bigint | undefined {
 }
 
 describe('leases', () => {
+  it('without keys are listed without visiting the others', async () => {
+    const replica = await Replica.create()
+    const keyless = ({ machine }: Replica) => Array.from(machine.leases.keyless(), ({ id }) => id).sort()
+    for (let id = 1n; id <= 100n; id++) {
+      replica.run(grant(id))
+      if (id > 1n) replica.run(putWith(id, `k${id}`))
+    }
+    replica.run(putWith(4n, 'second'))
+    for (const key of ['k2', 'k4']) replica.delete(key)
+    replica.put('k3', 'no lease')
+    replica.run({ type: 'revokeLease', lease: 5n })
+    assert.deepEqual(keyless(replica), [1n, 2n, 3n])
+    replica.checkpoint()
+    assert.deepEqual(keyless(await Replica.restored(replica)), [1n, 2n, 3n])
+    for (const id of [1n, 6n]) replica.machine.leases.adopt({ id, ttlMs: 77, isOwn: false }, 1)
+    assert.deepEqual(keyless(replica), [1n, 2n, 3n])
+  })
+
   it('take their keys with them, under one revision, and leave other keys', async () => {
     const replica = await Replica.create()
     assert.equal(succeeded(replica.run(grant(LARGEST))).lease, LARGEST)

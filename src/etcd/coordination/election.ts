@@ -83,8 +83,9 @@ export function observeHandler(
       send(encoded(method, { header: node.header(revision), kv: keyValueOf(entry) }))
     const patient = await Patient.of(caller, callers)
     const queue = new KeyQueue(node, name)
-    for (;;) {
-      const { entry: leader, revision } = await queue.head(patient)
+    for (let previous: number | undefined; ;) {
+      const { entry: leader, revision } = await queue.head(patient, previous)
+      previous = leader?.createRevision
       if (leader !== undefined) await tell(leader, revision)
       for await (const { entry } of queue.changes(revision + 1, patient)) {
         const isLeader = leader !== undefined && Buffer.compare(entry.key, leader.key) === 0

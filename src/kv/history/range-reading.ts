@@ -72,7 +72,7 @@ export class RangeReading implements RangeRead {
   #gather(range: KeyRange): void {
     const { reverse } = this.#query
     let isFirst = true
-    for (const cells of this.#space.within(range, reverse, !this.#isLatest)) {
+    for (const cells of this.#candidates(range)) {
       for (const cell of cells) {
         const place = this.#placeOf(cell)
         if (place === undefined || (!isFirst && this.#budget < 0)) {
@@ -92,6 +92,16 @@ export class RangeReading implements RangeRead {
       }
     }
     this.#left = undefined
+  }
+
+  /** The cells that the query may want, in its order. */
+  #candidates(range: KeyRange): Iterable<Uint32Array> {
+    const { reverse, delimiter, minCreateRevision: min, maxCreateRevision: max } = this.#query
+    // A folder is listed whatever the revisions of its keys.
+    const isByCreation = max > 0 && delimiter.length === 0 && this.#isLatest
+    const cells = isByCreation ? this.#space.createdWithin(range, min, max) : undefined
+    if (cells !== undefined) return [reverse ? cells.reverse() : cells]
+    return this.#space.within(range, reverse, !this.#isLatest)
   }
 
   #addFolder(name: Buffer): boolean {
