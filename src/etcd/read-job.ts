@@ -1,13 +1,11 @@
 import type { Caller } from '../rpc/message-stream.ts'
-import type { BudgetUser } from '../rpc/response-budget.ts'
+import { type BudgetUser, SMALL_BYTES } from '../rpc/response-budget.ts'
+import { status } from '../rpc/status.ts'
 import type { UnaryCall } from '../rpc/unary-call.ts'
 import type { RangeQuery } from '../wire/range.ts'
 import type { ReadAnswer } from '../wire/reads.ts'
-import { type EtcdError, errors } from './errors.ts'
+import { EtcdError, errors } from './errors.ts'
 import type { EtcdNode } from './node.ts'
-
-/** A response up to this size needs no admission to the budget, and is sent in one piece. */
-export const SMALL_BYTES = 128 * 1024
 
 /** A large response is handed to its stream in slices of this size. */
 const SLICE_BYTES = 256 * 1024
@@ -94,6 +92,7 @@ export class ReadJob implements BudgetUser {
   isLarge = false
   /** The size of the pages that it has read. */
   readBytes = 0
+  #sortedBytes = 0
   #stopped: EtcdError | undefined
   #interrupt: ((error: EtcdError) => void) | undefined
   #cancelRead: (() => void) | undefined
@@ -144,7 +143,7 @@ export class ReadJob implements BudgetUser {
         if (!this.#isOvertaken || restarts === MAX_RESTARTS) throw error
         this.node.budget.release(this)
         this.#isOvertaken = this.isLarge = false
-        this.readBytes = 0
+        this.readBytes = this.#sortedBytes = 0
       }
     }
   }
@@ -199,6 +198,18 @@ export class ReadJob implements BudgetUser {
   /** Waits until the job may keep these bytes. */
   async keep(bytes: number): Promise<void> {
     if (this.isLarge && bytes > 0) await this.#wait((resolve) => this.node.budget.grow(this, bytes, resolve))
+  }
+
+  /** Like `keep`, for a sort, which cannot be sent in pages. Rejects if the job's sorts need more than the node can spare. */
+  async keepSorted(bytes: number): Promise<void> {
+    const { maxResponseBytes } = this.node.budget
+    this.#sortedBytes += Math.max(0, bytes)
+    if (this.#sortedBytes <= maxResponseBytes) return this.keep(bytes)
+    const available = `${Math.floor(maxResponseBytes / 2 ** 20)} MiB`
+    throw new EtcdError(
+      status.RESOURCE_EXHAUSTED,
+      `the sort needs more than the ${available} that this node can spare: add or lower the limit, or give the node more memory`,
+    )
   }
 
   /** Waits for the client to read. @param room undefined if there is no need */

@@ -19,6 +19,9 @@ const MODEST_BYTES = 1024 * 1024
 /** Waiting streams go on only when no more than this waits for their client, in bytes. Otherwise each packet would wake them. */
 const RELIEVED_BYTES = CONGESTED_BYTES / 2
 
+/** The limit of a node that has plenty of memory, in bytes. */
+export const AMPLE_BYTES = 256 * 1024 * 1024
+
 /** The total size of the answers that the clients of a node have not read. */
 export class NodeBacklog {
   /** In bytes, including the memory around the answers. */
@@ -27,7 +30,7 @@ export class NodeBacklog {
   readonly limit: number
   readonly clock: Pick<Clock, 'now'>
 
-  constructor(limit = 256 * 1024 * 1024, clock: Pick<Clock, 'now'> = systemClock()) {
+  constructor(limit = AMPLE_BYTES, clock: Pick<Clock, 'now'> = systemClock()) {
     this.limit = limit
     this.clock = clock
   }

@@ -1,8 +1,14 @@
 import type { Clock, Timer } from '../clock.ts'
-import type { NodeBacklog } from './backlog.ts'
+import { AMPLE_BYTES, type NodeBacklog } from './backlog.ts'
+
+/** A response up to this size needs no admission to the budget, and is sent in one piece. */
+export const SMALL_BYTES = 128 * 1024
 
 /** The memory that a large response needs to be produced at all: a page that is being read, and one that is being sent. */
-const WORKING_BYTES = 1024 * 1024
+export const WORKING_BYTES = 1024 * 1024
+
+/** A node with little memory can spare this multiple of its budget for one response, beside a full index. */
+const MAX_OVERDRAFT = 3
 
 /** More would not be faster, and would let one client take the whole budget. */
 const MAX_PER_CONNECTION = 4
@@ -17,6 +23,8 @@ export const STALL_MS = 10_000
 /** A response that uses the budget. */
 export interface BudgetUser {
   readonly connection: unknown
+  /** It waits while its connection has this many responses admitted. Default: four. */
+  readonly maxPerConnection?: number
   /** Its client has stalled while others wait. It must end, and call `release`. */
   evict(): void
 }
@@ -32,6 +40,8 @@ interface Account {
  * need all of their data at once cannot deadlock.
  */
 export class ResponseBudget {
+  /** The most that a response can keep without endangering the node, in bytes. Infinity if memory is not tight. */
+  readonly maxResponseBytes: number
   readonly #clock: Clock
   readonly #backlog: NodeBacklog
   readonly #maxActive: number
@@ -50,6 +60,7 @@ export class ResponseBudget {
   constructor(clock: Clock, backlog: NodeBacklog) {
     this.#clock = clock
     this.#backlog = backlog
+    this.maxResponseBytes = backlog.limit < AMPLE_BYTES ? MAX_OVERDRAFT * backlog.limit : Infinity
     this.#maxKept = backlog.limit / 2
     this.#maxActive = Math.max(1, Math.floor(this.#maxKept / WORKING_BYTES))
   }
@@ -58,7 +69,8 @@ export class ResponseBudget {
   tryAdmit(user: BudgetUser): boolean {
     if (this.#active.has(user)) return true
     const active = this.#accounts.get(user.connection)?.active ?? 0
-    if (this.#active.size >= this.#maxActive || active >= MAX_PER_CONNECTION) return false
+    const { maxPerConnection = MAX_PER_CONNECTION } = user
+    if (this.#active.size >= this.#maxActive || active >= maxPerConnection) return false
     this.#accountOf(user).active++
     this.#active.set(user, 0)
     return true

@@ -10,6 +10,7 @@ import type {
   MessageStream,
 } from '../rpc/message-stream.ts'
 import { status } from '../rpc/status.ts'
+import { Turns } from '../rpc/turns.ts'
 import { decodeCommand } from '../wire/command.ts'
 import { invalid, type ErrorDetail } from '../wire/error-detail.ts'
 import type { Holding } from '../wire/fast-writes.ts'
@@ -23,7 +24,7 @@ import {
   type ClientHello,
   type ClientRequest,
 } from '../wire/frames.ts'
-import { WireError } from '../wire/protobuf.ts'
+import { assertRoom, Reader, WireError } from '../wire/protobuf.ts'
 import { ANSWER_OVERHEAD_BYTES, type ReadAnswer, readResultSize } from '../wire/reads.ts'
 import { exchangeMethod } from '../wire/services.ts'
 import type { Command, CommandResult } from '../wire/types.ts'
@@ -31,16 +32,18 @@ import type { Callers } from './callers.ts'
 import { KV_METHODS, methodOfRead, methodOfWrite } from './kv-methods.ts'
 import type { PeerChannels } from './peer-channels.ts'
 import { Relay } from './relay.ts'
-import type { Request, Responder } from './request.ts'
+import type { Pacing, Request, Responder } from './request.ts'
 import type { Router } from './router.ts'
 
 /** `Kv.Exchange` and `Raft.Forward`: the streams on which requests come in batches. */
 export class ExchangeService {
   readonly #host: ClientHost
+  readonly #turns: Turns
   readonly #open = new Set<ClientStream>()
 
   constructor(host: ClientHost) {
     this.#host = host
+    this.#turns = new Turns(host.clock)
   }
 
   /** Serves the stream of a client. */
@@ -63,7 +66,7 @@ export class ExchangeService {
   }
 
   #serve(client: IncomingStream, origin: Origin): void {
-    const stream = new ClientStream(this.#host, client, origin, () => this.#open.delete(stream))
+    const stream = new ClientStream(this.#host, this.#turns, client, origin, () => this.#open.delete(stream))
     this.#open.add(stream)
   }
 }
@@ -73,6 +76,15 @@ const PROTOCOL = Object.freeze({ min: 1, max: 1 })
 
 /** A frame is sent early once it has this many bytes. */
 const FRAME_BYTES = 256 * 1024
+
+/** The most requests of a client's frame that are decoded and submitted in one step. */
+const PIECE_REQUESTS = 256
+
+/** The tag of a request in a client's frame. */
+const REQUEST_TAG = 0x12
+
+/** A frame up to this size is not worth splitting. */
+const SHORT_FRAME_BYTES = 2048
 
 /** An empty frame: a keepalive. */
 const KEEPALIVE = new Uint8Array(0)
@@ -101,6 +113,7 @@ type Stage = 'greeting' | 'serving' | 'relaying' | 'closed'
 class ClientStream implements IncomingListener, Responder<CommandResult | ReadAnswer> {
   readonly stream: 'client' | 'node'
   readonly #host: ClientHost
+  readonly #turns: Turns
   readonly #client: IncomingStream
   readonly #caller: Caller
   readonly #over: () => void
@@ -119,21 +132,26 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
   #hasWritten = false
   /** The client has ended its side, and waits for the answers that it is owed. */
   #asksNoMore = false
-  /** The frames that came while the password of the client was being checked; undefined if it is not. */
+  /** The frames that came while the stream waits for a password check, or for the turns of a long frame; otherwise undefined. */
   #early: Uint8Array[] | undefined
+  /** The number of bytes that have left, and the large responses that are sent once it reaches their `end`. */
+  #leftBytes = 0
+  readonly #sending: { readonly end: number; readonly sent: () => void }[] = []
+  readonly #whenGone = new Set<() => void>()
 
   /** @param over is called once, when the stream has ended */
-  constructor(host: ClientHost, client: IncomingStream, origin: Origin, over: () => void) {
+  constructor(host: ClientHost, turns: Turns, client: IncomingStream, origin: Origin, over: () => void) {
     this.stream = origin === 'node' ? 'node' : 'client'
     this.#stage = origin === 'node' ? 'serving' : 'greeting'
     this.#host = host
+    this.#turns = turns
     this.#client = client
     const { connection, peerName, authorization } = client
     this.#caller = { connection, peerName, authorization, forwarded: origin !== 'client', trace: undefined }
     this.#over = over
     this.#keepalive = new StreamKeepalive(
       host.clock,
-      () => this.#owed > 0,
+      () => this.#owed > 0 || this.#early !== undefined,
       () => this.#send(KEEPALIVE),
     )
     client.hear(this)
@@ -168,21 +186,47 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
     }
     // The whole stream waits while its password is checked, so that its requests keep their order.
     const user = this.#host.callers.userOf(this.#caller)
-    if (user instanceof Promise) this.#wait(user, bytes)
+    if (user instanceof Promise) {
+      this.#pause([bytes])
+      void user.then(() => this.#resume())
+    } else if (bytes.length > SHORT_FRAME_BYTES && this.#stage === 'serving') this.#readInTurns([bytes])
     else this.#read(bytes)
   }
 
-  #wait(user: Promise<unknown>, bytes: Uint8Array): void {
-    this.#early = [bytes]
+  #pause(early: Uint8Array[]): void {
+    this.#early = early
     this.#client.pause()
-    void user.then(() => {
-      const early = this.#early!
-      this.#early = undefined
-      if (this.#stage === 'closed') return
-      this.#client.resume()
-      for (const frame of early) this.message(frame)
-      if (this.#asksNoMore) this.ended()
-    })
+  }
+
+  #resume(): void {
+    const early = this.#early!
+    this.#early = undefined
+    if (this.#stage === 'closed') return
+    this.#client.resume()
+    const isReady = this.#stage === 'serving' && !(this.#host.callers.userOf(this.#caller) instanceof Promise)
+    if (isReady) this.#readInTurns(early)
+    else for (const frame of early) this.message(frame)
+    if (this.#asksNoMore) this.ended()
+  }
+
+  /** Later frames wait for the last piece, so that the requests keep their order. */
+  #readInTurns(frames: readonly Uint8Array[]): void {
+    let pieces: Uint8Array[]
+    try {
+      pieces = frames.flatMap(piecesOf)
+    } catch (error) {
+      return this.#unreadable(error)
+    }
+    if (pieces.length === 1) return this.#read(pieces[0]!)
+    let next = 0
+    const readNext = (): void => {
+      const piece = pieces[next++]!
+      if (this.#stage === 'serving') this.#read(piece)
+      // Outside the turn, which would otherwise contain those of the next frame.
+      if (next === pieces.length && this.#early !== undefined) queueMicrotask(() => this.#resume())
+    }
+    pieces.forEach(() => this.#turns.run(this.#caller.connection, readNext))
+    if (next < pieces.length) this.#pause([])
   }
 
   #read(bytes: Uint8Array): void {
@@ -192,13 +236,19 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
       else if (frame.hello !== undefined) this.#begin(frame.hello)
       else this.#refuse('the first frame of an Exchange stream must be a hello')
     } catch (error) {
-      if (!(error instanceof WireError)) throw error
-      this.#refuse(`a frame cannot be read: ${error.message}`)
+      this.#unreadable(error)
     }
   }
 
-  left(): void {
+  #unreadable(error: unknown): void {
+    if (!(error instanceof WireError)) throw error
+    this.#refuse(`a frame cannot be read: ${error.message}`)
+  }
+
+  left(bytes: number): void {
     this.#relay?.clientTook()
+    this.#leftBytes += bytes
+    while (this.#sending.length > 0 && this.#sending[0]!.end <= this.#leftBytes) this.#sending.shift()!.sent()
   }
 
   ended(): void {
@@ -213,6 +263,8 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
     this.#stage = 'closed'
     this.#keepalive.stop()
     this.#relay?.close()
+    // The newest first: they wait, and must not be admitted in place of the older ones.
+    for (const run of [...this.#whenGone].reverse()) run()
     this.#over()
   }
 
@@ -337,6 +389,20 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
     return this.#stage === 'closed' || this.#client.congested
   }
 
+  readonly pacing: Pacing<CommandResult | ReadAnswer> = {
+    send: (result, request, sent) => {
+      this.succeeded(result, request)
+      this.#flush()
+      const { unsentBytes } = this.#client
+      if (unsentBytes === 0 || this.#stage === 'closed') sent()
+      else this.#sending.push({ end: this.#leftBytes + unsentBytes, sent })
+    },
+    whenGone: (run) => {
+      this.#whenGone.add(run)
+      return () => void this.#whenGone.delete(run)
+    },
+  }
+
   succeeded(result: CommandResult | ReadAnswer, { id }: Request): void {
     if ('entries' in result) {
       const { revision, entries, rest } = result
@@ -384,7 +450,8 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
       }
       this.#hasWritten = false
     }
-    if (this.#asksNoMore && this.#owed === 0 && this.#stage !== 'closed') this.#client.end()
+    if (this.#asksNoMore && this.#owed === 0 && this.#early === undefined && this.#stage !== 'closed')
+      this.#client.end()
   }
 
   /** A client that leaves too much unread is dropped. */
@@ -395,6 +462,21 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
       this.closed()
     }
   }
+}
+
+/** Cuts a client's frame between its requests. Each piece is a frame. Throws a WireError if the whole is not one. */
+function piecesOf(frame: Uint8Array): Uint8Array[] {
+  const reader = new Reader(frame)
+  const pieces: Uint8Array[] = []
+  let [start, count] = [0, 0]
+  for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
+    reader.skip(tag)
+    if (tag !== REQUEST_TAG) continue
+    assertRoom(count++, 'requests')
+    if (count % PIECE_REQUESTS === 0) pieces.push(frame.subarray(start, (start = reader.position)))
+  }
+  if (start < frame.length) pieces.push(frame.subarray(start))
+  return pieces
 }
 
 /**

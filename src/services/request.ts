@@ -5,6 +5,7 @@ import type { LeaderHint } from '../errors.ts'
 import type { Caller } from '../rpc/message-stream.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import type { Holding } from '../wire/fast-writes.ts'
+import type { ReadAnswer } from '../wire/reads.ts'
 import type { Callers } from './callers.ts'
 import type { MethodName } from './request-meter.ts'
 
@@ -23,6 +24,8 @@ export interface Method<Body, Result> {
   readonly response: MethodCodec<Result>
   /** A `read` changes nothing, so it can always be repeated. The body of a `command` is a Command. */
   readonly kind: 'read' | 'command' | 'other'
+  /** True for a read whose response can hold many values. */
+  readonly mayBeLarge?: boolean
   /** Runs the request on this node. If that takes the leader, it fails with NOT_LEADER. */
   execute(request: Request<Body, Result>, node: { store: Store; callers: Pick<Callers, 'hasToken'> }): void
   /** Returns the error of a write that was applied but did not succeed; undefined if its result is a response. */
@@ -39,9 +42,28 @@ export interface Responder<Result> {
   readonly stream?: 'client' | 'node'
   /** Given if the call is in the method's unary form. Then a unary call forwards it as it is: both ends may know more than this node. */
   readonly call?: { readonly request: Uint8Array; answer(response: Uint8Array): void }
+  /** Given if large reads wait for the node's response budget in the router. etcd's API has admitted its own already. */
+  readonly pacing?: Pacing<Result>
   succeeded(result: Result, request: Request<unknown, Result>): void
   failed(error: ErrorDetail, id: number): void
   held?(holding: Holding, id: number): void
+}
+
+/** Follows a large response to its client. */
+export interface Pacing<Result> {
+  /** Like `succeeded`. Calls `sent` when the response has left this process, unless the client goes first. */
+  send(result: Result, request: Request<unknown, Result>, sent: () => void): void
+  /** Calls `run` if the client cancels or disconnects. Returns a function that undoes that. */
+  whenGone(run: () => void): () => void
+}
+
+/** A read's place in the response budget. */
+export interface ReadTurn {
+  /** False if the result must be dropped. Then the request runs again in its turn, or fails. */
+  isReady(answer: ReadAnswer): boolean
+  respond(answer: ReadAnswer): void
+  /** The request has ended without `respond`. */
+  release(): void
 }
 
 /** Takes a request when one attempt at it has ended. */
@@ -53,7 +75,7 @@ export interface Completion {
 /** One request, from whichever API, from its arrival to its response. */
 export class Request<Body = unknown, Result = unknown> implements Pending<Result> {
   readonly method: Method<Body, Result>
-  readonly body: Body
+  body: Body
   readonly caller: Caller
   readonly responder: Responder<Result>
   /** Its number on its stream. */
@@ -76,6 +98,7 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
   confirmedAt = 0
   index = 0
   span: RequestSpan | undefined
+  turn: ReadTurn | undefined
 
   constructor(
     completion: Completion,

@@ -2,9 +2,12 @@ import type { Clock } from '../clock.ts'
 import type { LeaderHint } from '../errors.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { Caller } from '../rpc/message-stream.ts'
+import type { ResponseBudget } from '../rpc/response-budget.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
+import type { ReadAnswer, ReadRequest } from '../wire/reads.ts'
 import type { Callers } from './callers.ts'
 import { Forwarder, type ForwarderParts } from './forwarder.ts'
+import { LargeRead, type LargeReadParts } from './large-read.ts'
 import type { RequestObserver } from './observer.ts'
 import { type Completion, type Method, Request, type Responder } from './request.ts'
 
@@ -16,6 +19,8 @@ export interface RouterParts extends ForwarderParts {
   readonly callers: Pick<Callers, 'userOf' | 'hasToken'>
   readonly observer: RequestObserver
   readonly clock: Clock
+  /** The node's memory for large responses. Default: large reads do not wait. */
+  readonly budget?: ResponseBudget
 }
 
 /**
@@ -29,12 +34,18 @@ export class Router implements Completion {
   readonly #parts: RouterParts
   readonly #node: Parameters<Method<unknown, unknown>['execute']>[1]
   readonly #forwarder: Forwarder
+  readonly #largeReads: LargeReadParts | undefined
 
   constructor(parts: RouterParts) {
     this.observer = parts.observer
     this.#parts = parts
     this.#node = { store: parts.replica.store, callers: parts.callers }
-    this.#forwarder = new Forwarder(parts, (request) => parts.observer.finished(request))
+    this.#forwarder = new Forwarder(parts, (request) => {
+      request.turn?.release()
+      parts.observer.finished(request)
+    })
+    const { budget, clock } = parts
+    this.#largeReads = budget && { budget, clock, attempt: (request) => this.#attempt(request) }
   }
 
   /** `responder` is called once, possibly before this returns. For `id` and `bytes`, see `Request`. */
@@ -46,7 +57,13 @@ export class Router implements Completion {
     id = 0,
     bytes?: Uint8Array,
   ): void {
-    this.#attempt(new Request(this, method, body, caller, responder, id, bytes))
+    const request: Request = new Request(this, method, body, caller, responder, id, bytes)
+    if (method.mayBeLarge === true && this.#largeReads !== undefined) {
+      const read = request as Request<ReadRequest, ReadAnswer>
+      const { pacing } = read.responder
+      if (pacing !== undefined) read.turn = new LargeRead(this.#largeReads, read, pacing)
+    }
+    this.#attempt(request)
   }
 
   #attempt(request: Request): void {
@@ -78,12 +95,14 @@ export class Router implements Completion {
   }
 
   succeeded<Result>(request: Request<unknown, Result>, result: Result): void {
-    const { method, responder } = request
+    const { method, responder, turn } = request
     if (method.kind === 'read' && this.#hasOtherUser(request)) return this.#attempt(request)
     const error = responder.stream === undefined ? method.errorOf?.(result, request.body) : undefined
     if (error !== undefined) return this.#finish(request, error)
+    if (turn?.isReady(result as ReadAnswer) === false) return
     this.observer.finished(request)
-    responder.succeeded(result, request)
+    if (turn === undefined) responder.succeeded(result, request)
+    else turn.respond(result as ReadAnswer)
   }
 
   failed(request: Request, error: ErrorDetail): void {
@@ -100,6 +119,7 @@ export class Router implements Completion {
   }
 
   #finish(request: Request, error: ErrorDetail): void {
+    request.turn?.release()
     this.observer.finished(request, error)
     request.responder.failed(error, request.id)
   }

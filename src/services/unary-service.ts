@@ -5,7 +5,7 @@ import type { UnaryCall, UnaryHandler } from '../rpc/unary-call.ts'
 import { invalid, type ErrorDetail } from '../wire/error-detail.ts'
 import { WireError } from '../wire/protobuf.ts'
 import { APPLIED_TRAILER } from './forwarder.ts'
-import type { Method, Request, Responder } from './request.ts'
+import type { Method, Pacing, Request, Responder } from './request.ts'
 import type { Router } from './router.ts'
 
 type Applied = Pick<AppliedLog, 'index'>
@@ -31,7 +31,7 @@ export function unaryHandlers(
   return new Map(methods.map((method) => [method.path, handlerOf(method)]))
 }
 
-class UnaryResponder implements Responder<unknown> {
+class UnaryResponder implements Responder<unknown>, Pacing<unknown> {
   readonly call: UnaryCall
   readonly #applied: Applied
 
@@ -42,6 +42,29 @@ class UnaryResponder implements Responder<unknown> {
 
   get congested(): boolean {
     return this.call.congested
+  }
+
+  get pacing(): Pacing<unknown> {
+    return this
+  }
+
+  send(result: unknown, { method }: Request, sent: () => void): void {
+    const response = method.response.encode(result)
+    const body = this.call.answerInSlices?.(response.length)
+    const end = (): void => {
+      if (body === undefined) this.call.answer(response)
+      else body.end()
+      sent()
+    }
+    const room = body?.write(response)
+    if (room === undefined) end()
+    else void room.then(end)
+  }
+
+  whenGone(run: () => void): () => void {
+    let isListening = true
+    this.call.whenCancelled(() => isListening && run())
+    return () => void (isListening = false)
   }
 
   succeeded(result: unknown, { index, method }: Request): void {

@@ -34,8 +34,8 @@ interface Listing {
   readonly more: boolean
 }
 
-/** A node with a budget of 2 MiB, whose store has `ENTRIES` and cannot be written. */
-function setUp() {
+/** A node with a budget of 2 MiB by default, whose store has `ENTRIES` and cannot be written. */
+function setUp(budgetBytes = 2 * 2 ** 20) {
   const clock = new ManualClock()
   const store = {
     reads: [] as LocalRead[],
@@ -57,7 +57,7 @@ function setUp() {
     clock,
     store,
     isCurrent: true,
-    budget: new ResponseBudget(clock, new NodeBacklog(2 * 2 ** 20)),
+    budget: new ResponseBudget(clock, new NodeBacklog(budgetBytes)),
     parts: { maxRequestBytes: 2 ** 20, maxTxnOps: 128 },
     replica: { machine: { revision: REVISION, rights: { enabled: false } } },
     writeHeader() {},
@@ -154,6 +154,16 @@ describe("large reads of etcd's API", () => {
     const byValue = setUp().call('Range', { ...ALL, limit: 40, keys_only: true, sort_target: 'VALUE' })
     const lowest = ENTRIES.toSorted((a, b) => Buffer.compare(a.value, b.value))
     assertEntries(await byValue.response, lowest.slice(0, 40), false)
+  })
+
+  it('refuse a sort that needs more than the node can spare, before reading all of it', async () => {
+    const { call, store } = setUp(2 ** 19)
+    const sort = { ...ALL, sort_target: 'MOD' }
+    await assert.rejects(call('Range', sort).response, { details: /the limit, or give the node more memory/ })
+    assert.ok(store.bytes < 2_000_000)
+    assert.equal((await call('Range', { ...sort, limit: 100 }).response).kvs.length, 100)
+    assertEntries(await call('Range', ALL).response, ENTRIES)
+    assert.equal(new ResponseBudget(new ManualClock(), new NodeBacklog()).maxResponseBytes, Infinity)
   })
 
   it('in a transaction make no write, and are serializable only if all ranges are', async () => {

@@ -1,7 +1,8 @@
+import { SMALL_BYTES } from '../../rpc/response-budget.ts'
 import { keyAfter, type RangeQuery } from '../../wire/range.ts'
 import type { EncodedEntries, ReadAnswer } from '../../wire/reads.ts'
 import type { KeyEntry } from '../../wire/types.ts'
-import { type ReadJob, SMALL_BYTES } from '../read-job.ts'
+import type { ReadJob } from '../read-job.ts'
 import type { RangeRead } from './ranges.ts'
 
 /** The size of the pages of a large range, if their entries are only copied. */

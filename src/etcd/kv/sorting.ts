@@ -71,7 +71,7 @@ export async function sortedRange(
     if (limit !== Infinity && !page.isLast) rows.forEach(detach)
     push(rows)
     const needed = runs.reduce((sum, { bytes }) => sum + bytes, 0)
-    await job.keep(needed - kept)
+    await job.keepSorted(needed - kept)
     kept = Math.max(kept, needed)
     while (runs.length > 1 && (page.isLast || runs.at(-2)!.rows.length <= 2 * runs.at(-1)!.rows.length)) {
       const [earlier, later] = runs.splice(-2)
@@ -151,7 +151,7 @@ async function withValues(job: ReadJob, rows: readonly Row[], revision: number):
     const cursor = cursorAt(job, { ...WHOLE_RANGE, from, to: keyAfter(from) }, revision)
     for await (const { entries } of readPages(job, cursor, transcodeRange)) {
       const entry = Buffer.concat(entries)
-      await job.keep(entry.length)
+      await job.keepSorted(entry.length)
       parts.push(entry)
     }
   }

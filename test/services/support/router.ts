@@ -56,7 +56,14 @@ export function hostOf(parts: NodeParts): ClientHost & { readonly router: Router
       } as const
     },
   }
-  const router = new Router({ replica, callers, channels, observer, clock })
+  const router = new Router({
+    replica,
+    callers,
+    channels,
+    observer,
+    clock,
+    ...(parts.budget && { budget: parts.budget }),
+  })
   return { id, replica, router, callers, channels, clock }
 }
 

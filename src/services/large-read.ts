@@ -1,0 +1,102 @@
+import type { Clock, Timer } from '../clock.ts'
+import type { LocalRead } from '../replica/pending.ts'
+import { tooBusy } from '../replica/refusals.ts'
+import { type BudgetUser, type ResponseBudget, SMALL_BYTES, WORKING_BYTES } from '../rpc/response-budget.ts'
+import { type ReadAnswer, readResultSize } from '../wire/reads.ts'
+import type { Pacing, ReadTurn, Request } from './request.ts'
+
+/** The size of a full page with the default limits. */
+const PAGE_BYTES = 4 * 1024 * 1024
+
+export interface LargeReadParts {
+  readonly budget: ResponseBudget
+  readonly clock: Clock
+  /** Runs a request again. */
+  attempt(request: Request): void
+}
+
+/**
+ * A read of a range or of several keys through Balsa's own API. If its response turns out to be large, it counts against the
+ * node's budget until the client has taken it. A read that has to wait drops what it has found and runs again in its turn, so
+ * that waiting takes no memory.
+ */
+export class LargeRead implements BudgetUser, ReadTurn {
+  readonly connection: unknown
+  /** The pages of one client stay below the backlog at which its small reads would be refused. */
+  readonly maxPerConnection = 3
+  readonly #parts: LargeReadParts
+  readonly #request: Request<LocalRead, ReadAnswer>
+  readonly #pacing: Pacing<ReadAnswer>
+  readonly #body: LocalRead
+  #stage: 'probing' | 'waiting' | 'reading' | 'sending' = 'probing'
+  #stopListening: (() => void) | undefined
+  #stallTimer: Timer | undefined
+
+  constructor(parts: LargeReadParts, request: Request<LocalRead, ReadAnswer>, pacing: Pacing<ReadAnswer>) {
+    this.connection = request.connection
+    this.#parts = parts
+    this.#request = request
+    this.#pacing = pacing
+    this.#body = request.body
+    if (request.body.range !== undefined) request.body = { ...request.body, pageBytes: SMALL_BYTES }
+  }
+
+  isReady(answer: ReadAnswer): boolean {
+    if (this.#stage !== 'probing') return true
+    const { budget } = this.#parts
+    const { revision, entries, rest } = answer
+    const size = readResultSize(revision, entries, rest)
+    const limit = this.#body.range?.limit || Infinity
+    const isCut = rest?.more === true && entries.length < limit
+    if (!isCut && size <= SMALL_BYTES) return true
+    const expected = isCut ? Math.min(PAGE_BYTES, (size * limit) / Math.max(1, entries.length)) : size
+    const extra = Math.max(0, Math.ceil(expected) - WORKING_BYTES)
+    this.#request.body = this.#body
+    this.#stopListening = this.#pacing.whenGone(() => this.#cancel())
+    const isAdmitted = budget.tryAdmit(this)
+    if (isAdmitted && !isCut && (extra === 0 || budget.tryKeep(this, extra))) {
+      this.#stage = 'reading'
+      return true
+    }
+    this.#stage = 'waiting'
+    if (isAdmitted) this.#reserve(extra)
+    else if (!budget.enqueue(this, () => this.#reserve(extra))) this.#request.fail(tooBusy())
+    return false
+  }
+
+  respond(answer: ReadAnswer): void {
+    const request = this.#request
+    if (this.#stage === 'probing') return request.responder.succeeded(answer, request)
+    this.#stage = 'sending'
+    this.#stallTimer = this.#parts.budget.awaitClient(this)
+    this.#pacing.send(answer, request, () => this.release())
+  }
+
+  release(): void {
+    this.#stopListening?.()
+    this.#stallTimer?.cancel()
+    this.#parts.budget.release(this)
+  }
+
+  /** The response is with the connection already, where the limits on unread responses apply. */
+  evict(): void {
+    this.release()
+  }
+
+  #reserve(bytes: number): void {
+    if (bytes === 0) this.#run()
+    else this.#parts.budget.grow(this, bytes, () => this.#run())
+  }
+
+  #run(): void {
+    this.#stage = 'reading'
+    // Not from within the budget or the replica, which are in the middle of another read.
+    this.#parts.clock.soon(() => this.#parts.attempt(this.#request))
+  }
+
+  /** A read that is under way is stopped by the replica. */
+  #cancel(): void {
+    if (this.#stage === 'waiting') this.#request.fail(tooBusy())
+    else this.release()
+  }
+}
