@@ -47,6 +47,23 @@ class Guarded {
 }
 
 describe('the guard of disk space', () => {
+  it('stops a fast writer close to the limit, whenever it begins', async () => {
+    const mib = 2 ** 20
+    for (const idleMs of [0, 250, 990]) {
+      const guarded = new Guarded(128 * mib)
+      let free = (guarded.free = 900 * mib)
+      await guarded.guard.start()
+      await guarded.clock.advance(idleMs)
+      // 500 MiB per second.
+      while (guarded.refusal() === undefined) {
+        guarded.free = free -= 5 * mib
+        await guarded.clock.advance(10)
+      }
+      assert.ok(free >= 108 * mib, `${free / mib} MiB left`)
+      guarded.guard.stop()
+    }
+  })
+
   it('refuses below the limit, names node and bytes, and lifts a quarter above it', async () => {
     const guarded = new Guarded()
     const { guard } = guarded

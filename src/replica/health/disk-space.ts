@@ -9,10 +9,14 @@ import type { DataDirectory, DirectoryUsage } from '../../storage/data-directory
 import type { Checkpointer } from '../state/checkpointer.ts'
 import type { MemoryGauge } from './memory.ts'
 
-/** The interval between checks of the free space, in milliseconds. */
-const CHECK_MS = 1000
+/**
+ * The next check comes before writes at this rate could reach the limit, within these bounds. At a fixed interval, a fast disk
+ * would use up the reserve below the limit between two checks.
+ */
+const MAX_FILL_BYTES_PER_MS = 1024 * 1024
+const MIN_CHECK_MS = 25
+const MAX_CHECK_MS = 1000
 
-/** The same for memory, which fills much faster. */
 const MEMORY_CHECK_MS = 100
 
 /** Writes resume once this many times the limit is free. Otherwise a disk at its limit would switch back and forth. */
@@ -78,8 +82,12 @@ export class SpaceGuard {
   }
 
   async #watchDisk(): Promise<void> {
-    await this.#check()
-    if (!this.#stopped) this.#timer = this.#parts.clock.after(CHECK_MS, () => void this.#watchDisk())
+    const freeBytes = await this.#check()
+    if (this.#stopped) return
+    const isGuarding = this.#minFreeBytes > 0 && this.lowSpaceBytes === undefined
+    const untilLowMs = isGuarding ? (freeBytes - this.#minFreeBytes) / MAX_FILL_BYTES_PER_MS : Infinity
+    const delayMs = Math.min(MAX_CHECK_MS, Math.max(MIN_CHECK_MS, Math.floor(untilLowMs)))
+    this.#timer = this.#parts.clock.after(delayMs, () => void this.#watchDisk())
   }
 
   #watchMemory(): void {
@@ -126,7 +134,8 @@ export class SpaceGuard {
     this.alert = this.diskAlert || this.#parts.memory?.status.isLow === true
   }
 
-  async #check(): Promise<void> {
+  /** Returns the free space in bytes, or Infinity if it is unknown. */
+  async #check(): Promise<number> {
     const { disk, logger } = this.#parts
     let freeBytes = Infinity
     try {
@@ -138,7 +147,12 @@ export class SpaceGuard {
       if (!this.#failed) logger.warn({ err: error }, 'cannot read the free disk space')
       this.#failed = true
     }
-    if (this.#stopped) return
+    if (!this.#stopped) this.#update(freeBytes)
+    return freeBytes
+  }
+
+  #update(freeBytes: number): void {
+    const { logger } = this.#parts
     const minFreeBytes = this.#minFreeBytes
     const wasLow = this.lowSpaceBytes !== undefined
     const low = freeBytes < (wasLow ? minFreeBytes * LIFT : minFreeBytes)

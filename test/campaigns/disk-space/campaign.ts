@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto'
+import { statfsSync } from 'node:fs'
 import { join } from 'node:path'
 import { ResourceExhaustedError, type BalsaClient, type NodeDisk } from '../../../src/index.ts'
 import { SmallDisk } from '../../cluster/support/small-disk.ts'
@@ -47,9 +48,20 @@ export async function measure(flags: Flags): Promise<string[]> {
   await using cluster = await TestCluster.create({ nodes: 1, flags: NODE_FLAGS })
   const [node] = cluster.nodes as [TestNode]
   const run = new Run(flags, cluster, () => node.start({ '--data': join(disk.path, 'n1') }))
-  await run.load()
-  await run.rest()
-  await run.fillAndEmpty()
+  let minFreeBytes = Infinity
+  const sampler = setInterval(() => {
+    const { bavail, bsize } = statfsSync(disk.path)
+    minFreeBytes = Math.min(minFreeBytes, bavail * bsize)
+  }, 20)
+  try {
+    await run.load()
+    await run.rest()
+    await run.fillAndEmpty()
+  } catch (error) {
+    run.problems.push(`${String(error)}; the node's log ends with: ${node.log.slice(-2000).replaceAll('\n', ' ')}`)
+  }
+  clearInterval(sampler)
+  console.log(`free space never fell below ${(minFreeBytes / MIB).toFixed(0)} MiB`)
   return run.problems
 }
 
