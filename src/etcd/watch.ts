@@ -39,6 +39,9 @@ const MAX_WAITING_BYTES = 64 * 1024
 /** The watches of a stream that has ended are closed this many at a time. */
 const CLOSED_PER_STEP = 256
 
+/** After a watch is refused for lack of room, its stream waits this long. Otherwise a client could retry at full speed. */
+const FULL_DELAY_MS = 2
+
 export interface WatchParts {
   /** Requests are handled outside the turn in which they arrive, so they need turns of their own. */
   readonly turns: Pick<Turns, 'result'>
@@ -149,7 +152,7 @@ export class WatchStream implements IncomingListener {
     await turns.result(connection, () => this.#create(create, user))
   }
 
-  #create(request: WatchCreateRequest, user: string | undefined): void {
+  #create(request: WatchCreateRequest, user: string | undefined): Promise<void> | void {
     const { node, callers, form, method } = this.#parts
     const { from, to } = keyRangeOf(request.key.length > 0 ? request : { ...request, key: Buffer.alloc(1) })
     // Copies, because a small Buffer keeps 8 KiB of Node's pool alive.
@@ -163,7 +166,10 @@ export class WatchStream implements IncomingListener {
     if (this.#watchers.has(request.watch_id) && request.watch_id !== '0')
       return this.#refuse('mvcc: duplicate watch ID provided on the WatchStream')
     const full = node.replica.watches.refusalOf(this.#stream.connection, range)
-    if (full !== undefined) return this.#refuse(full.message)
+    if (full !== undefined) {
+      this.#refuse(full.message)
+      return new Promise((resolve) => node.clock.after(FULL_DELAY_MS, resolve))
+    }
     const id = request.watch_id === '0' ? this.#freeId() : request.watch_id
     this.#send({ watch_id: id, created: true })
     const expiresAtMs = callers.expiryOf(this.#stream, Infinity)

@@ -21,7 +21,7 @@ const UNCOMMITTED_BYTES = 4 * BATCH_BYTES
  * many batches have only about that many writes. Larger ones would have a higher throughput.
  */
 const SHARED_BATCHES = 200
-const SHARED_BATCH_WRITES = 96
+const SHARED_BATCH_WRITES = 48
 
 /** When a limit of waiting requests is reached, clients that have not caused it are admitted up to this many times the limit. */
 export const RESERVE = 1.125
@@ -91,13 +91,13 @@ export class Proposals {
     return this.#batch
   }
 
-  /** The limit for the next batch of many writes. An eighth of them go at least, because choosing them takes a pass over all. */
+  /** The limit for the next batch of many writes. A fixed share of them goes at least, because choosing them takes a pass over all. */
   #batchBytes(): number {
     const { length } = this.#queued
     if (isUneven(this.#queued)) this.#sharedBatches = SHARED_BATCHES
     if (this.#sharedBatches === 0) return BATCH_BYTES
     this.#sharedBatches--
-    return Math.min(BATCH_BYTES, this.#queuedBytes * Math.max(SHARED_BATCH_WRITES / length, 1 / 8))
+    return Math.min(BATCH_BYTES, this.#queuedBytes * Math.max(SHARED_BATCH_WRITES / length, 1 / 32))
   }
 
   get waiting(): number {
@@ -260,7 +260,7 @@ function isUneven(waiting: readonly PendingWrite[]): boolean {
     if (source !== undefined && source !== OWN_SESSION) counts.set(source, (counts.get(source) ?? 0) + 1)
   }
   const all = [...counts.values()]
-  return all.includes(1) && all.some((count) => count >= SHARED_BATCH_WRITES / 4)
+  return all.includes(1) && all.some((count) => count >= SHARED_BATCH_WRITES / 2)
 }
 
 /** The client of a write: its session, which may outlast a connection, or else its connection. Undefined if it has neither. */
