@@ -19,6 +19,7 @@ import { operatorMethod } from '../services/operator-method.ts'
 import type { RequestObserver } from '../services/observer.ts'
 import type { PeerChannels } from '../services/peer-channels.ts'
 import type { NodeBacklog } from '../rpc/backlog.ts'
+import { ResponseBudget } from '../rpc/response-budget.ts'
 import { Router } from '../services/router.ts'
 import { tokenHandler } from '../services/token-service.ts'
 import { unaryHandlers } from '../services/unary-service.ts'
@@ -77,7 +78,8 @@ export function addServices(parts: ServicesParts): {
   const failed = (why: ErrorDetail): void => meter.failed(why)
   const callers = new Callers(replica)
   const clock = systemClock()
-  const router = new Router({ replica, callers, channels, observer: parts.observer, clock })
+  const budget = new ResponseBudget(clock, parts.backlog)
+  const router = new Router({ replica, callers, channels, observer: parts.observer, clock, budget })
   const exchanges = new ExchangeService({ id, replica, router, callers, channels, clock })
   members.onChange(() => exchanges.clusterChanged())
   const atLeader = {
@@ -132,7 +134,7 @@ export function addServices(parts: ServicesParts): {
     clock,
     maxRequestBytes: config.maxEtcdRequestBytes ?? config.maxValueBytes,
     maxTxnOps: config.maxTxnOps,
-    backlog: parts.backlog,
+    budget,
     async writeSnapshot(leastRevision, signal) {
       const { EtcdSnapshotWriter } = await import('../storage/etcd-snapshot/writer.ts')
       // A snapshot fails well before writes would be refused.
