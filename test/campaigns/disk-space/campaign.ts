@@ -58,7 +58,9 @@ export async function measure(flags: Flags): Promise<string[]> {
     await run.rest()
     await run.fillAndEmpty()
   } catch (error) {
-    run.problems.push(`${String(error)}; the node's log ends with: ${node.log.slice(-2000).replaceAll('\n', ' ')}`)
+    run.problems.push(
+      `${String(error)}; the node's log ends with: ${node.log.slice(-2000).replaceAll('\n', ' ')}`,
+    )
   }
   clearInterval(sampler)
   console.log(`free space never fell below ${(minFreeBytes / MIB).toFixed(0)} MiB`)

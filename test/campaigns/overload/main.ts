@@ -34,11 +34,14 @@ const program = new Command('npm run overload --')
   .option('--follower', 'connect to a follower; the library still finds the leader', false)
   .option('--memory <MiB>', 'memory limit per node', positive, 512)
   .option('--no-cgroup', 'only sample memory, as when no cgroup can be created')
+  .option('--no-latency-check', 'report latencies without failing on them, for a shared machine')
   .addHelpText(
     'after',
     `\nScenarios:\n${SCENARIOS.map(({ name, title }) => `  ${name.padEnd(21)}${title}`).join('\n')}`,
   )
-const flags = program.parse().opts<CampaignOptions & { readonly only?: string }>()
+const flags = program
+  .parse()
+  .opts<CampaignOptions & { readonly only?: string; readonly latencyCheck: boolean }>()
 const chosen = SCENARIOS.filter(({ name }) =>
   (flags.only ?? '').split(',').some((part) => name.includes(part)),
 )
@@ -62,7 +65,7 @@ let failed = 0
     const result = await campaign.run(scenario)
     if (interruption.signal.aborted) break
     rows.push([scenario.title, result])
-    const problems = problemsOf(result, options.memory)
+    const problems = problemsOf(result, options.memory, flags.latencyCheck)
     if (problems.length === 0) say(`passed: ${scenario.name}`)
     else {
       failed++

@@ -26,7 +26,7 @@ const MAX_P99_MS = 100
 const API_NAMES = Object.freeze({ balsa: 'library', etcd: 'etcd API' })
 
 /** Why a scenario failed; empty if it passed. */
-export function problemsOf(result: Result, limitMiB: number): string[] {
+export function problemsOf(result: Result, limitMiB: number, checksLatency = true): string[] {
   const problems = [...result.deaths]
   if (result.failure !== undefined) problems.push(result.failure)
   if (result.hasLeaderChanged) problems.push('leader changed')
@@ -38,7 +38,7 @@ export function problemsOf(result: Result, limitMiB: number): string[] {
     for (const [kind, latencies] of Object.entries(client.latencies)) {
       if (latencies.length === 0) problems.push(`${name} measured no ${kind}`)
     }
-    if (worstP99(client) >= MAX_P99_MS) problems.push(`${name} too slow`)
+    if (checksLatency && worstP99(client) >= MAX_P99_MS) problems.push(`${name} too slow`)
   }
   return problems
 }
