@@ -14,7 +14,7 @@ const VERIFY = [
   ['types of the console', [join(modules, 'typescript', 'bin', 'tsc'), '-p', 'src/console/ui']],
   ['lint', [join(modules, 'eslint', 'bin', 'eslint.js'), '.', '--max-warnings=0']],
   ['format', [join(modules, 'prettier', 'bin', 'prettier.cjs'), '--check', '--log-level=warn', '.']],
-  ['mutants', [...RUN_TYPESCRIPT, 'test/campaigns/mutants/compile.ts']],
+  ['mutants', [...RUN_TYPESCRIPT, 'campaigns/mutants/compile.ts']],
   ['architecture', [...RUN_TYPESCRIPT, '--test', '--test-reporter=dot', 'test/architecture.test.ts']],
 ]
 

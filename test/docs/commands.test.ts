@@ -68,7 +68,7 @@ describe('the commands in the documentation', () => {
     const table = readFileSync(join(ROOT, 'docs/testing.md'), 'utf8').matchAll(/^\| `npm run ([\w-]+)`/gm)
     assert.deepEqual(
       Array.from(table, ([, name]) => name).sort(),
-      readdirSync(join(ROOT, 'test/campaigns')).sort(),
+      readdirSync(join(ROOT, 'campaigns')).sort(),
     )
   })
 

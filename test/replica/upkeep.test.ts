@@ -14,8 +14,8 @@ import {
   StateWatch,
 } from '../../src/replica/health/state-watch.ts'
 import type { LoadedReplica } from '../../src/replica/loading.ts'
-import { load, replay } from '../campaigns/damage/content.ts'
-import { makeImage } from '../campaigns/damage/images.ts'
+import { load, replay } from '../../campaigns/damage/content.ts'
+import { makeImage } from '../../campaigns/damage/images.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
 const MiB = 1024 * 1024

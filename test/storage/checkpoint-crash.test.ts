@@ -6,9 +6,9 @@ import type { LogEntry } from '../../src/raft/types.ts'
 import type { Disk } from '../../src/storage/disk.ts'
 import { LevelStateStore } from '../../src/storage/state/level-state-store.ts'
 import { bytes, hashOf, LogMaker, put } from '../kv/support.ts'
-import { Dice } from '../campaigns/sim/engine/dice.ts'
-import { outsidePromises } from '../campaigns/sim/engine/microtasks.ts'
-import type { Process } from '../campaigns/sim/engine/process.ts'
+import { Dice } from '../../campaigns/sim/engine/dice.ts'
+import { outsidePromises } from '../../campaigns/sim/engine/microtasks.ts'
+import type { Process } from '../../campaigns/sim/engine/process.ts'
 import { Machine } from './machine.ts'
 
 /** So small that every change is a piece of its own. */

@@ -1,9 +1,9 @@
 import type { CopyingDisk } from '../../src/storage/recovery/copying.ts'
-import { Dice } from '../campaigns/sim/engine/dice.ts'
-import { SimulatedDisk, soundDisk, type DiskTemper } from '../campaigns/sim/engine/disk.ts'
-import { Events } from '../campaigns/sim/engine/events.ts'
-import { runMicrotasks } from '../campaigns/sim/engine/microtasks.ts'
-import { Process } from '../campaigns/sim/engine/process.ts'
+import { Dice } from '../../campaigns/sim/engine/dice.ts'
+import { SimulatedDisk, soundDisk, type DiskTemper } from '../../campaigns/sim/engine/disk.ts'
+import { Events } from '../../campaigns/sim/engine/events.ts'
+import { runMicrotasks } from '../../campaigns/sim/engine/microtasks.ts'
+import { Process } from '../../campaigns/sim/engine/process.ts'
 
 /** A simulated machine whose processes can be cut off, with its power or without. */
 export class Machine {

@@ -16,9 +16,9 @@ import {
   type WholeLog,
 } from '../../src/storage/recovery/rebuild.ts'
 import { SnapshotError } from '../../src/storage/snapshot/snapshot.ts'
-import { contentOf, load, replay, type Content } from '../campaigns/damage/content.ts'
-import { append, makeImage } from '../campaigns/damage/images.ts'
-import { Dice } from '../campaigns/sim/engine/dice.ts'
+import { contentOf, load, replay, type Content } from '../../campaigns/damage/content.ts'
+import { append, makeImage } from '../../campaigns/damage/images.ts'
+import { Dice } from '../../campaigns/sim/engine/dice.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
 const CLOCK = systemClock()

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { byGrpc } from '../../etcd/support/etcd-client.ts'
 import { startLiveNode } from '../../support/live-cluster.ts'
-import { Dice } from '../sim/engine/dice.ts'
-import { Comparison, toldDifference, type Difference } from './comparison.ts'
-import { drawRequest, type Request } from './requests.ts'
+import { Dice } from '../../../campaigns/sim/engine/dice.ts'
+import { Comparison, toldDifference, type Difference } from '../../../campaigns/compare-etcd/comparison.ts'
+import { drawRequest, type Request } from '../../../campaigns/compare-etcd/requests.ts'
 
 const put = (key: string): Request => ({ method: 'KV.Put', fields: { key, value: '1' } })
 

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { Delivery } from './deliveries.ts'
-import { Registers } from './registers.ts'
-import type { Tenure } from './tenures.ts'
-import { judge, type Seen } from './verdict.ts'
+import type { Delivery } from '../../../campaigns/coordination/deliveries.ts'
+import { Registers } from '../../../campaigns/coordination/registers.ts'
+import type { Tenure } from '../../../campaigns/coordination/tenures.ts'
+import { judge, type Seen } from '../../../campaigns/coordination/verdict.ts'
 
 const LOCK = 'register 1'
 

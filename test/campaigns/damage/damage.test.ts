@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { runCampaign } from './campaign.ts'
-import { FILE_CLASSES } from './corruption.ts'
-import { lastLine } from './report.ts'
+import { runCampaign } from '../../../campaigns/damage/campaign.ts'
+import { FILE_CLASSES } from '../../../campaigns/damage/corruption.ts'
+import { lastLine } from '../../../campaigns/damage/report.ts'
 
 describe('damage at random', () => {
   it('is refused before the node serves, or changes nothing', async () => {

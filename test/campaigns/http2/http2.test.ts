@@ -1,5 +1,5 @@
 import { describe, it } from 'node:test'
-import { converse } from './hearing.ts'
+import { converse } from '../../../campaigns/http2/hearing.ts'
 
 describe('a connection of HTTP/2', () => {
   it('hears the same however its bytes are cut, and answers whatever comes', async () => {

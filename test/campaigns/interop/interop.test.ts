@@ -1,7 +1,7 @@
 import { after, before, describe, it } from 'node:test'
-import { balsaCases } from './balsa-client.ts'
-import { grpcJsCases } from './grpc-js-client.ts'
-import { startGrpcJsServer, startTestServer, type TestServer } from './server.ts'
+import { balsaCases } from '../../../campaigns/interop/balsa-client.ts'
+import { grpcJsCases } from '../../../campaigns/interop/grpc-js-client.ts'
+import { startGrpcJsServer, startTestServer, type TestServer } from '../../../campaigns/interop/server.ts'
 
 describe('gRPC’s test service', () => {
   let balsa: TestServer

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Json } from '../../../src/tools/maelstrom/json.ts'
 import { MaelstromError, type Body } from '../../../src/tools/maelstrom/protocol.ts'
-import { ELECTION_MS, Nodes } from './in-memory.ts'
+import { ELECTION_MS, Nodes } from '../../../campaigns/maelstrom/in-memory.ts'
 
 const txn = (...operations: readonly Json[]): Body => ({ type: 'txn', txn: operations })
 const r = (key: Json, list: Json = null): Json => ['r', key, list]

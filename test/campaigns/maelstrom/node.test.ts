@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Json } from '../../../src/tools/maelstrom/json.ts'
 import { MaelstromError, type Body } from '../../../src/tools/maelstrom/protocol.ts'
-import { ELECTION_MS, Nodes } from './in-memory.ts'
+import { ELECTION_MS, Nodes } from '../../../campaigns/maelstrom/in-memory.ts'
 
 const write = (key: Json, value: Json): Body => ({ type: 'write', key, value })
 const read = (key: Json): Body => ({ type: 'read', key })

@@ -2,11 +2,16 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { RUN_TYPESCRIPT } from '../../../scripts/lib/typescript.mjs'
-import { balsaMaelstrom } from './node-process.ts'
-import { runWorkbench } from './workbench.ts'
+import { balsaMaelstrom } from '../../../campaigns/maelstrom/node-process.ts'
+import { runWorkbench } from '../../../campaigns/maelstrom/workbench.ts'
 
-const WITHOUT_RAFT = fileURLToPath(new URL('fixtures/without-raft.ts', import.meta.url))
-const WITHOUT_CONDITIONS = new URL('fixtures/without-conditions.ts', import.meta.url).href
+const WITHOUT_RAFT = fileURLToPath(
+  new URL('../../../campaigns/maelstrom/fixtures/without-raft.ts', import.meta.url),
+)
+const WITHOUT_CONDITIONS = new URL(
+  '../../../campaigns/maelstrom/fixtures/without-conditions.ts',
+  import.meta.url,
+).href
 
 /** As small and short as finds out what it has to. */
 const SMALL = {

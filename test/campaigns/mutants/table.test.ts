@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
-import { Places } from './places.ts'
-import { MUTANTS } from './table.ts'
+import { Places } from '../../../campaigns/mutants/places.ts'
+import { MUTANTS } from '../../../campaigns/mutants/table.ts'
 
 /** Mistakes that have to be in the table, whatever else is. */
 const CLASSICS: Readonly<Record<string, string>> = {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { memoryCgroupIn } from './cgroups.ts'
-import { type Observations, problemsOf, type Result } from './verdict.ts'
+import { memoryCgroupIn } from '../../../campaigns/overload/cgroups.ts'
+import { type Observations, problemsOf, type Result } from '../../../campaigns/overload/verdict.ts'
 
 test('each criterion fails an overload scenario by itself', () => {
   const fast = new Array<number>(100).fill(5)

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { MemberAction } from '../../../src/wire/members.ts'
-import { Calm } from './calm.ts'
-import { peerAddress } from './engine/addresses.ts'
-import { outsidePromises } from './engine/microtasks.ts'
+import { Calm } from '../../../campaigns/sim/calm.ts'
+import { peerAddress } from '../../../campaigns/sim/engine/addresses.ts'
+import { outsidePromises } from '../../../campaigns/sim/engine/microtasks.ts'
 
 describe('a member that was down', () => {
   it('finds a leader that has joined meanwhile', () =>

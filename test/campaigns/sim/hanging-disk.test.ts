@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { Calm } from './calm.ts'
-import { Dice } from './engine/dice.ts'
-import type { DiskImage } from './engine/disk.ts'
-import { outsidePromises } from './engine/microtasks.ts'
+import { Calm } from '../../../campaigns/sim/calm.ts'
+import { Dice } from '../../../campaigns/sim/engine/dice.ts'
+import type { DiskImage } from '../../../campaigns/sim/engine/disk.ts'
+import { outsidePromises } from '../../../campaigns/sim/engine/microtasks.ts'
 
 const MiB = 1024 * 1024
 const EMPTY_DISK: DiskImage = { databases: new Map(), files: new Map(), slotFiles: new Map() }

@@ -3,11 +3,11 @@ import { describe, it } from 'node:test'
 import type { BalsaClient } from '../../../src/client/client.ts'
 import { AbortedError } from '../../../src/errors.ts'
 import { Outcome } from '../../support/manual-clock.ts'
-import { Calm } from './calm.ts'
-import { outsidePromises } from './engine/microtasks.ts'
-import { type Grant, WatchedLock } from './locks/watched-lock.ts'
-import { DEFAULT_PLAN, planOf } from './plan.ts'
-import { run } from './run.ts'
+import { Calm } from '../../../campaigns/sim/calm.ts'
+import { outsidePromises } from '../../../campaigns/sim/engine/microtasks.ts'
+import { type Grant, WatchedLock } from '../../../campaigns/sim/locks/watched-lock.ts'
+import { DEFAULT_PLAN, planOf } from '../../../campaigns/sim/plan.ts'
+import { run } from '../../../campaigns/sim/run.ts'
 
 describe('a lock', () => {
   const inCalm = (test: (calm: Calm) => void) => () =>

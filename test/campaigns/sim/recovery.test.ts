@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { before, describe, it } from 'node:test'
-import type { RunResult } from './run.ts'
-import { defaultsOf, scenarioOf } from './scenario.ts'
-import { Totals } from './totals.ts'
+import type { RunResult } from '../../../campaigns/sim/run.ts'
+import { defaultsOf, scenarioOf } from '../../../campaigns/sim/scenario.ts'
+import { Totals } from '../../../campaigns/sim/totals.ts'
 
 /** `.ci/run` has many more. In 926, the archive loses events at the revision of its newest base. */
 const SEEDS = [1, 2, 3, 926]

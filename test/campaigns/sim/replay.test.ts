@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { defaultJobs, runAll } from './jobs.ts'
-import { sequenceDiagram } from './mermaid.ts'
-import { DEFAULT_PLAN, planOf } from './plan.ts'
-import { run, type RunResult } from './run.ts'
-import type { TraceLine } from './trace.ts'
+import { defaultJobs, runAll } from '../../../campaigns/sim/jobs.ts'
+import { sequenceDiagram } from '../../../campaigns/sim/mermaid.ts'
+import { DEFAULT_PLAN, planOf } from '../../../campaigns/sim/plan.ts'
+import { run, type RunResult } from '../../../campaigns/sim/run.ts'
+import type { TraceLine } from '../../../campaigns/sim/trace.ts'
 
 const SEEDS = [1, 2]
 const SHORT = { ...DEFAULT_PLAN, rate: 14, troubleMs: 12_000 }

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { DEFAULT_PLAN, planOf, type PlanOptions } from './plan.ts'
-import { shrink } from './shrink.ts'
-import type { Breach } from './stage.ts'
+import { DEFAULT_PLAN, planOf, type PlanOptions } from '../../../campaigns/sim/plan.ts'
+import { shrink } from '../../../campaigns/sim/shrink.ts'
+import type { Breach } from '../../../campaigns/sim/stage.ts'
 
 const SEED = 2
 

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { before, describe, it } from 'node:test'
-import { defaultJobs, runAll } from './jobs.ts'
-import { ALL_FAULTS, DEFAULT_PLAN } from './plan.ts'
-import type { RunResult } from './run.ts'
-import { Totals } from './totals.ts'
+import { defaultJobs, runAll } from '../../../campaigns/sim/jobs.ts'
+import { ALL_FAULTS, DEFAULT_PLAN } from '../../../campaigns/sim/plan.ts'
+import type { RunResult } from '../../../campaigns/sim/run.ts'
+import { Totals } from '../../../campaigns/sim/totals.ts'
 
 /** `npm run sim` has more of them, and `.ci/run` runs 460. */
 const SEEDS = 32

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { NEWEST_LEVEL } from '../../../src/kv/feature-level.ts'
-import { Calm } from './calm.ts'
-import { outsidePromises } from './engine/microtasks.ts'
-import { peerAddress } from './engine/addresses.ts'
+import { Calm } from '../../../campaigns/sim/calm.ts'
+import { outsidePromises } from '../../../campaigns/sim/engine/microtasks.ts'
+import { peerAddress } from '../../../campaigns/sim/engine/addresses.ts'
 
 describe('a rolling upgrade', () => {
   // The simulator fails if a node of the older release is to apply an entry of the newer one.

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { anomaliesOf, explain } from './check.ts'
-import type { Operation, Transaction } from './history.ts'
+import { anomaliesOf, explain } from '../../../../campaigns/maelstrom/serializability/check.ts'
+import type { Operation, Transaction } from '../../../../campaigns/maelstrom/serializability/history.ts'
 
 const r = (key: number, ...list: number[]): Operation => ['r', key, list]
 const append = (key: number, value: number): Operation => ['append', key, value]

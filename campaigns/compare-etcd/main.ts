@@ -1,0 +1,136 @@
+import { execFileSync } from 'node:child_process'
+import { Command, InvalidArgumentError } from 'commander'
+import { PROGRAMS } from '../../bench/etcd/preconditions.ts'
+import { fewest } from '../../test/support/fewest.ts'
+import { reservePorts } from '../../test/support/ports.ts'
+import { Dice } from '../sim/engine/dice.ts'
+import { Comparison, toldDifference, toldRequest, type Difference } from './comparison.ts'
+import { KNOWN, type Known } from './known.ts'
+import { drawRequest, type Request } from './requests.ts'
+import { Servers } from './servers.ts'
+
+interface Flags {
+  readonly seed: number
+  readonly seeds: number
+  readonly steps: number
+  readonly only?: readonly number[]
+}
+
+function whole(text: string): number {
+  const number = Number(text)
+  if (text.trim() === '' || !Number.isSafeInteger(number) || number < 0)
+    throw new InvalidArgumentError('It must be a whole number.')
+  return number
+}
+
+const program = new Command('npm run compare-etcd --')
+  .description(
+    "Asks a new node of Balsa and a new etcd the same by etcd's API, and compares answers and events.",
+  )
+  .option('--seed <seed>', 'the first seed', whole, 1)
+  .option('--seeds <count>', 'how many seeds, each with new stores', whole, 20)
+  .option('--steps <count>', 'how many requests are drawn from a seed', whole, 200)
+  .option('--only <steps>', 'only these steps of the first seed, such as 3,17', (text) =>
+    text.split(',').map(whole),
+  )
+const { seed: first, seeds, steps, only } = program.parse().opts<Flags>()
+
+/** The release of etcd that Balsa answers like. */
+const RELEASE = '3.7'
+const [port] = await reservePorts(1)
+const counts = { passed: 0, failed: 0, skipped: 0 }
+let requests = 0
+
+// So that etcd ends, too.
+for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(1))
+
+const problem = problemWithEtcd()
+if (problem !== undefined) {
+  console.log(`######## SKIPPED: ${problem} ########`)
+  counts.skipped = 1
+} else {
+  const began = performance.now()
+  // A run that is repeated looks for something else.
+  if (only === undefined) for (const known of KNOWN) await checkKnown(known)
+  const last = only === undefined ? first + seeds : first + 1
+  for (let seed = first; seed < last; seed++) await checkSeed(seed)
+  const seconds = Math.round((performance.now() - began) / 1000)
+  console.log(`seeds ${first} to ${last - 1}: ${requests} requests to each store, ${seconds} s`)
+}
+console.log(`${counts.passed} passed, ${counts.failed} failed, ${counts.skipped} skipped`)
+process.exit(counts.failed > 0 ? 1 : 0)
+
+/** What is wrong with the etcd that is there, and what to do about it. */
+function problemWithEtcd(): string | undefined {
+  const way =
+    `Take one from https://github.com/etcd-io/etcd/releases, and put it on the PATH or name it: ` +
+    'ETCD=path/to/etcd npm run compare-etcd'
+  try {
+    const version = execFileSync(PROGRAMS.etcd.file, ['--version'], { encoding: 'utf8' }).split('\n')[0]!
+    return version.includes(` ${RELEASE}.`)
+      ? undefined
+      : `this needs etcd ${RELEASE}, not "${version}". ${way}`
+  } catch {
+    return `there is no etcd (${PROGRAMS.etcd.file}). ${way}`
+  }
+}
+
+interface Outcome {
+  readonly asked: readonly Request[]
+  readonly difference: Difference | undefined
+}
+
+/** Puts some steps of a seed to new stores, up to the first difference. */
+async function run(seed: number, numbers: readonly number[]): Promise<Outcome> {
+  const isKnown = (difference: Difference): boolean => KNOWN.some(({ explains }) => explains?.(difference))
+  await using servers = await Servers.start(port!)
+  using comparison = new Comparison(servers.addresses, { largeValues: seed % 8 === 0, isKnown })
+  const { asked } = comparison
+  for (const number of numbers) {
+    // Each step has dice of its own, so that it stays nearly the same when others are left out.
+    const difference = await comparison.ask(drawRequest(Dice.of(seed, `${number}`), comparison.situation))
+    if (difference !== undefined) return { asked, difference }
+  }
+  return { asked, difference: await comparison.settle() }
+}
+
+async function checkSeed(seed: number): Promise<void> {
+  const numbers = only ?? Array.from({ length: steps }, (_, number) => number)
+  let { asked, difference } = await run(seed, numbers)
+  requests += asked.length
+  if (difference === undefined) {
+    counts.passed++
+    return
+  }
+  counts.failed++
+  console.log(`\nfailed: compare-etcd: seed ${seed}\n${toldDifference(difference)}`)
+  console.log('Looking for the requests that it takes …')
+  const needed = await fewest(numbers, async (fewer) => {
+    const tried = await run(seed, fewer)
+    if (tried.difference === undefined) return false
+    ;({ asked, difference } = tried)
+    return true
+  })
+  console.log(asked.map((request) => `  ${toldRequest(request)}`).join('\n'))
+  console.log(toldDifference(difference))
+  console.log(`again: npm run compare-etcd -- --seed ${seed} --only ${needed.join(',')}`)
+}
+
+/** A known difference must still be there, so that the list says how things are. */
+async function checkKnown({ name, reason, example }: Known): Promise<void> {
+  await using servers = await Servers.start(port!)
+  using comparison = new Comparison(servers.addresses)
+  const differences: (Difference | undefined)[] = []
+  for (const request of example) differences.push(await comparison.ask(request))
+  const last = differences.pop() ?? (await comparison.settle())
+  const early = differences.find((difference) => difference !== undefined)
+  if (last !== undefined && early === undefined) {
+    counts.passed++
+    console.log(`known: ${name}: ${reason}`)
+    return
+  }
+  counts.failed++
+  console.log(`\nfailed: compare-etcd: ${name}`)
+  if (early !== undefined) console.log(toldDifference(early))
+  else console.log('  This difference is gone: take it out of campaigns/compare-etcd/known.ts')
+}

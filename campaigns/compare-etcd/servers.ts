@@ -1,0 +1,41 @@
+import { rm } from 'node:fs/promises'
+import { startEtcd } from '../../bench/etcd/etcd-cluster.ts'
+import type { System } from '../../bench/etcd/system.ts'
+import { allFeatures, startLiveNode, type LiveNode } from '../../test/support/live-cluster.ts'
+import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+
+/** It elects itself soon, and nothing has to last. */
+const FLAGS = [
+  ...['--heartbeat-interval', '10', '--election-timeout', '100'],
+  ...['--unsafe-no-fsync', '--log-level', 'error'],
+]
+
+/** A new etcd, and a new node of Balsa in this process. */
+export class Servers implements AsyncDisposable {
+  readonly #etcd: System
+  readonly #balsa: LiveNode
+  readonly #dir: string
+
+  private constructor(etcd: System, balsa: LiveNode, dir: string) {
+    this.#etcd = etcd
+    this.#balsa = balsa
+    this.#dir = dir
+  }
+
+  /** @param port where etcd shall listen, or close above */
+  static async start(port: number): Promise<Servers> {
+    const dir = temporaryFolder()
+    const [etcd, balsa] = await Promise.all([startEtcd(dir, port, 1, FLAGS), startLiveNode()])
+    await allFeatures([balsa])
+    return new Servers(etcd, balsa, dir)
+  }
+
+  get addresses(): readonly [etcd: string, balsa: string] {
+    return [this.#etcd.members()[0]!.address, this.#balsa.clientAddress]
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await Promise.all([this.#etcd[Symbol.asyncDispose](), this.#balsa[Symbol.asyncDispose]()])
+    await rm(this.#dir, { recursive: true, force: true })
+  }
+}

@@ -1,0 +1,92 @@
+import { spawn } from 'node:child_process'
+import { closeSync, openSync, readFileSync } from 'node:fs'
+import { once } from 'node:events'
+import { basename, join } from 'node:path'
+import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import type { Checks } from './suite.ts'
+
+export interface GoTests {
+  /** The program that `go test -c` has built. */
+  readonly program: string
+  /** The folder of its source, where it looks for files. */
+  readonly folder: string
+  /** Regular expressions of names: what is run, and what of it is left out. */
+  readonly only: string
+  readonly without?: string
+  readonly args?: readonly string[]
+  readonly env?: Readonly<Record<string, string>>
+}
+
+/** How much of what was printed is shown with a failure, in characters. */
+const SHOWN = 2000
+
+/** After a failure has left goroutines behind, all further tests of etcd skip themselves with these words. They need a new process. */
+const LEAKED = 'BEFORE test'
+
+/** Runs tests, and counts each that has no parts. One that ends the whole program has failed; the others go on. */
+export async function runGoTests(checks: Checks, tests: GoTests): Promise<void> {
+  /** What went wrong, by the names of tests; undefined for those that have passed. */
+  const results = new Map<string, string | undefined>()
+  const skipped = new Set<string>()
+  console.log(`${basename(tests.program)} tells its results at its end`)
+  for (let isUnfinished = true; isUnfinished;) {
+    const open = new Set<string>()
+    const before = results.size
+    let hasLeaked = false
+    const done = [...results.keys(), ...skipped].filter((name) => !name.includes('/'))
+    const without = [tests.without, done.length > 0 ? `^(${done.join('|')})$` : undefined]
+    const output = await outputOf(tests, without.filter((each) => each !== undefined).join('|'))
+    // Go marks its own lines for programs that read them: others may print in the middle of a line.
+    const events = output.matchAll(/\x16(?:=== |--- )(RUN|PASS|FAIL|SKIP):? +(\S+)/g)
+    for (const { 1: event, 2: name = '', index } of events) {
+      if (event === 'RUN') open.add(name)
+      else open.delete(name)
+      if (event === 'SKIP' && sinceLastTest(output.slice(0, index)).includes(LEAKED)) hasLeaked = true
+      else if (event === 'SKIP') skipped.add(name)
+      if (event === 'PASS') results.set(name, undefined)
+      if (event === 'FAIL') results.set(name, reasonIn(output.slice(0, index)))
+    }
+    for (const name of open) results.set(name, `it ended the test program\n${output.slice(-SHOWN)}`)
+    isUnfinished = open.size > 0 || (hasLeaked && results.size > before)
+  }
+  for (const [name, problem] of results) {
+    const parts = [...results].filter(([other]) => other.startsWith(`${name}/`))
+    // One that has parts fails with them, or by itself.
+    const isAlone = problem !== undefined && parts.every(([, problem]) => problem === undefined)
+    if (parts.length === 0 || isAlone) checks.report(name, problem)
+  }
+  if (skipped.size > 0) console.log(`${skipped.size} tests have left themselves out`)
+}
+
+/** What was printed since the last test ended, from a failed assertion on if there is one. */
+function reasonIn(output: string): string {
+  const own = sinceLastTest(output)
+  const assertion = own.lastIndexOf('Error Trace:')
+  return assertion < 0 ? own.slice(-SHOWN) : own.slice(assertion, assertion + SHOWN)
+}
+
+function sinceLastTest(output: string): string {
+  return output.slice(output.lastIndexOf('\x16--- ') + 1)
+}
+
+async function outputOf(
+  { program, folder, only, args = [], env }: GoTests,
+  without: string,
+): Promise<string> {
+  const file = join(temporaryFolder(), 'output')
+  const log = openSync(file, 'w')
+  const flags = ['-test.v=test2json', '-test.timeout=30m', `-test.run=${only}`]
+  if (without !== '') flags.push(`-test.skip=${without}`)
+  const child = spawn(program, [...flags, ...args], {
+    cwd: folder,
+    env: { ...process.env, ...env },
+    stdio: ['ignore', log, log],
+  })
+  closeSync(log)
+  // The servers that it has started end with it: it is their terminal.
+  const end = (): void => void child.kill('SIGKILL')
+  process.once('exit', end)
+  await once(child, 'exit')
+  process.off('exit', end)
+  return readFileSync(file, 'latin1')
+}

@@ -1,0 +1,70 @@
+import { cpSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { dirname, join, resolve } from 'node:path'
+import { isThere, run } from '../../test/support/programs.ts'
+import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { Missing } from './suite.ts'
+
+/** The release of etcd that Balsa answers like. */
+export const ETCD = 'v3.7.4'
+
+/** An API server of Kubernetes is a thousand packages. */
+const BUILD_MS = 30 * 60_000
+
+/** Runs Go in a folder. It keeps what it has built, so that only the first time takes minutes. */
+export async function go(folder: string, ...args: readonly string[]): Promise<string> {
+  if (!(await isThere('go', 'version'))) throw new Missing('there is no Go')
+  const flags = `${process.env.GOFLAGS ?? ''} -mod=mod -buildvcs=false`
+  return run('go', args, { cwd: folder, env: { GOFLAGS: flags, GOBIN: folder }, timeoutMs: BUILD_MS })
+}
+
+/** The folder of `etcd`, `etcdctl` and `etcdutl`: that of $ETCD if it has them in the right release. Else they are built. */
+export async function etcdPrograms(): Promise<string> {
+  const given = process.env.ETCD === undefined ? undefined : dirname(resolve(process.env.ETCD))
+  return given !== undefined && (await hasEtcd(given)) ? given : buildEtcd()
+}
+
+async function hasEtcd(folder: string): Promise<boolean> {
+  const asked = Object.entries({ etcd: '--version', etcdctl: 'version', etcdutl: 'version' })
+  const told = await Promise.all(asked.map(([name, flag]) => run(join(folder, name), [flag]).catch(() => '')))
+  return told.every((text) => text.includes(`: ${ETCD.slice(1)}\n`))
+}
+
+async function buildEtcd(): Promise<string> {
+  const folder = temporaryFolder()
+  await go(folder, 'mod', 'init', 'balsa.invalid/etcd')
+  const packages = ['server', 'etcdctl', 'etcdutl'].map((name) => `go.etcd.io/etcd/${name}/v3@${ETCD}`)
+  await fetched('etcd', go(folder, 'get', '-tool', ...packages))
+  await go(folder, 'install', 'tool')
+  renameSync(join(folder, 'server'), join(folder, 'etcd'))
+  return folder
+}
+
+/** A copy of a module's source, in which files can be changed. @param module such as `k8s.io/api@v0.37.2` */
+export async function sourceOf(module: string): Promise<string> {
+  const folder = temporaryFolder()
+  await go(folder, 'mod', 'init', 'balsa.invalid/source')
+  const { Dir } = JSON.parse(await fetched(module, go(folder, 'mod', 'download', '-json', module))) as {
+    readonly Dir: string
+  }
+  const copy = join(folder, 'source')
+  cpSync(Dir, copy, { recursive: true })
+  await run('chmod', ['-R', 'u+w', copy])
+  return copy
+}
+
+/** Replaces a text that must stand in a file. */
+export function edit(file: string, from: string | RegExp, to: string): void {
+  const text = readFileSync(file, 'utf8')
+  const edited = text.replace(from, to)
+  if (edited === text) throw new Error(`${file} has no ${String(from)}`)
+  writeFileSync(file, edited)
+}
+
+/** A registry that cannot be reached is no failure of Balsa. */
+function fetched(what: string, fetching: Promise<string>): Promise<string> {
+  return fetching.catch((error: unknown) => {
+    throw error instanceof Missing
+      ? error
+      : new Missing(`${what} cannot be fetched: ${(error as Error).message}`)
+  })
+}

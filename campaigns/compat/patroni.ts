@@ -1,0 +1,268 @@
+import assert from 'node:assert/strict'
+import { spawn, type ChildProcess } from 'node:child_process'
+import { once } from 'node:events'
+import { chownSync, existsSync, mkdirSync, openSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { delimiter, join } from 'node:path'
+import { reservePorts } from '../../test/support/ports.ts'
+import { run, type User } from '../../test/support/programs.ts'
+import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { until } from '../../test/support/until.ts'
+import { installPackages } from './python.ts'
+import { Missing, startNode, type Checks, type Suite } from './suite.ts'
+
+/** Patroni keeps its leader and its settings in the store, by way of the JSON gateway, and moves PostgreSQL's primary. */
+export const patroni: Suite = {
+  name: 'patroni',
+  needs: 'PostgreSQL (Debian: postgresql), Python 3 and PyPI',
+  run: tryPatroni,
+}
+
+const PACKAGES = ['patroni[etcd3]==4.1.5', 'psycopg[binary]==3.3.10']
+const SCOPE = 'balsa-compat'
+/** After which time Patroni takes a silent primary for dead, in seconds. */
+const TTL = 20
+
+async function tryPatroni(checks: Checks): Promise<void> {
+  const programs = await install()
+  await using balsa = await startNode()
+  const ports = await reservePorts(4)
+  await using n1 = new PostgresNode('n1', balsa.nodes[0]!.clientAddress, ports.slice(0, 2), programs)
+  await using n2 = new PostgresNode('n2', balsa.nodes[0]!.clientAddress, ports.slice(2), programs)
+  const control = (...args: string[]): Promise<string> => n1.control(...args)
+  /** @returns whether it came to pass, in so many seconds at most */
+  const comes = (name: string, seconds: number, ask: () => Promise<boolean>): Promise<boolean> =>
+    checks.check(name, () =>
+      until(name, () => ask().catch(() => false), {
+        patienceMs: seconds * 1000,
+        evidence: () => `\n${n1.log}\n${n2.log}`,
+      }),
+    )
+
+  n1.start()
+  if (!(await comes('n1 becomes primary', 60, () => n1.is('primary')))) return
+  n2.start()
+  if (!(await comes('n2 becomes its replica', 60, () => n2.is('replica')))) return
+  await checks.check('a write on n1', () =>
+    n1.sql('create table t(i int); insert into t select generate_series(1,1000)'),
+  )
+  await comes('reaches n2', 10, async () => (await n2.sql('select count(*) from t')) === '1000')
+  await comes('patronictl lists both', 15, async () => /n2.*streaming/.test(await control('list')))
+  await checks.check('the settings can be changed', () =>
+    control('edit-config', '--force', '-s', 'maximum_lag_on_failover=2000000'),
+  )
+  await comes('and n2 sees it', 15, async () => (await n2.settings()).includes('2000000'))
+
+  await checks.check('a switch-over is accepted', () =>
+    control('switchover', SCOPE, '--leader', 'n1', '--candidate', 'n2', '--force'),
+  )
+  if (!(await comes('n2 is primary', 30, () => n2.is('primary')))) return
+  await comes('n1 follows', 60, () => n1.is('replica'))
+  const streams = async (): Promise<boolean> =>
+    (await n2.sql('select state from pg_stat_replication')) === 'streaming'
+  await comes('and streams', 30, streams)
+
+  await n2.kill()
+  if (!(await comes('kill -9 of the primary: n1 takes over', 60, () => n1.is('primary')))) return
+  // It calls itself primary as soon as it has the key, a little before PostgreSQL takes writes.
+  await comes('takes writes', 10, async () => (await n1.sql('insert into t values (0) returning i')) === '0')
+  await checks.check('and has all rows', async () =>
+    assert.equal(await n1.sql('select count(*) from t'), '1001'),
+  )
+  n2.start()
+  await comes('n2 comes back as replica', 60, () => n2.is('replica'))
+  await comes('with the new row', 20, async () => (await n2.sql('select count(*) from t')) === '1001')
+  await checks.check('pause and resume', async () => {
+    await control('pause', '--wait')
+    await control('resume', '--wait')
+  })
+  const stopped = n1.stop()
+  // Long before the key would expire.
+  await comes('a clean stop of n1 gives the leader key up', 12, () => n2.is('primary'))
+  await stopped
+  await n2.stop()
+  await checks.check('patronictl removes the keys', () => n1.remove())
+}
+
+interface Programs {
+  /** The folder of PostgreSQL's programs. */
+  readonly postgres: string
+  readonly python: string
+  /** Where Patroni is installed. */
+  readonly packages: string
+  /** PostgreSQL refuses to run as root. */
+  readonly user: User | undefined
+  /** The folder for all of it, which `user` owns. */
+  readonly folder: string
+}
+
+async function install(): Promise<Programs> {
+  const postgres = postgresFolder()
+  if (postgres === undefined) throw new Missing('there is no PostgreSQL server')
+  const isRoot = process.getuid?.() === 0
+  const id = async (flag: string): Promise<number> => Number(await run('id', [flag, 'postgres']))
+  const user = isRoot
+    ? await Promise.all([id('-u'), id('-g')]).then(
+        ([uid, gid]) => ({ uid, gid }),
+        () => undefined,
+      )
+    : undefined
+  if (isRoot && user === undefined)
+    throw new Missing('root needs a user called postgres to run PostgreSQL as')
+
+  const folder = temporaryFolder()
+  if (user !== undefined) chownSync(folder, user.uid, user.gid)
+  const packages = join(folder, 'packages')
+  // The user may not reach the Python that others have.
+  const which = ['-c', 'import sys; print(sys.executable)']
+  const python = await run('python3', which, { ...(user && { user }) }).then(
+    (text) => text.trim(),
+    () => undefined,
+  )
+  if (python === undefined) throw new Missing('there is no python3')
+  await installPackages(packages, PACKAGES, python)
+  return { postgres, python, packages, user, folder }
+}
+
+/** Debian has them outside of the PATH, by version. */
+function postgresFolder(): string | undefined {
+  const debian = '/usr/lib/postgresql'
+  const versions = existsSync(debian) ? readdirSync(debian).toSorted((a, b) => Number(b) - Number(a)) : []
+  const folders = [
+    ...versions.map((version) => join(debian, version, 'bin')),
+    ...(process.env.PATH ?? '').split(delimiter),
+  ]
+  return folders.find((folder) => existsSync(join(folder, 'initdb')))
+}
+
+/** A PostgreSQL, and the Patroni that keeps it. */
+class PostgresNode implements AsyncDisposable {
+  readonly #programs: Programs
+  readonly #folder: string
+  readonly #settings: string
+  readonly #url: string
+  readonly #port: number
+  readonly #end = (): void => this.#kill()
+  #process: ChildProcess | undefined
+
+  constructor(name: string, store: string, [api, port]: readonly number[], programs: Programs) {
+    this.#programs = programs
+    this.#folder = join(programs.folder, name)
+    this.#settings = join(this.#folder, 'patroni.yml')
+    this.#url = `http://127.0.0.1:${api}`
+    this.#port = port!
+    mkdirSync(this.#folder)
+    if (programs.user) chownSync(this.#folder, programs.user.uid, programs.user.gid)
+    const address = `127.0.0.1:${port}`
+    const settings = {
+      scope: SCOPE,
+      name,
+      restapi: { listen: `127.0.0.1:${api}`, connect_address: `127.0.0.1:${api}` },
+      etcd3: { hosts: [store] },
+      bootstrap: {
+        dcs: {
+          ...{ ttl: TTL, loop_wait: 5, retry_timeout: 5 },
+          postgresql: { use_pg_rewind: true, parameters: { max_connections: 30, shared_buffers: '16MB' } },
+        },
+        initdb: [{ encoding: 'UTF8' }, { locale: 'C' }, 'data-checksums', { auth: 'trust' }],
+      },
+      postgresql: {
+        ...{ listen: address, connect_address: address, bin_dir: programs.postgres },
+        data_dir: this.#data,
+        pg_hba: [
+          'local all all trust',
+          'host all all 127.0.0.1/32 trust',
+          'host replication all 127.0.0.1/32 trust',
+        ],
+        parameters: { unix_socket_directories: this.#folder },
+        authentication: {
+          superuser: { username: 'postgres', password: 'x' },
+          replication: { username: 'replicator', password: 'x' },
+          rewind: { username: 'rewinder', password: 'x' },
+        },
+      },
+    }
+    // JSON is YAML, too.
+    writeFileSync(this.#settings, JSON.stringify(settings))
+    process.once('exit', this.#end)
+  }
+
+  get #data(): string {
+    return join(this.#folder, 'data')
+  }
+
+  get #how() {
+    const { packages, user } = this.#programs
+    return { env: { PYTHONPATH: packages, HOME: this.#folder }, ...(user && { user }) }
+  }
+
+  /** The end of what Patroni has logged. */
+  get log(): string {
+    return readFileSync(join(this.#folder, 'log'), 'utf8').slice(-2000)
+  }
+
+  start(): void {
+    const log = openSync(join(this.#folder, 'log'), 'a')
+    const { env, user } = this.#how
+    this.#process = spawn(this.#programs.python, ['-m', 'patroni', this.#settings], {
+      ...user,
+      env: { ...process.env, ...env },
+      stdio: ['ignore', log, log],
+    })
+  }
+
+  /** kill -9 of Patroni and of PostgreSQL. */
+  async kill(): Promise<void> {
+    const child = this.#process
+    this.#kill()
+    if (child !== undefined) await once(child, 'exit')
+  }
+
+  /** Asks Patroni to stop, which stops PostgreSQL first. */
+  async stop(): Promise<void> {
+    const child = this.#process!
+    this.#process = undefined
+    const ended = once(child, 'exit')
+    child.kill()
+    await ended
+  }
+
+  #kill(): void {
+    if (this.#process === undefined) return
+    this.#process.kill('SIGKILL')
+    this.#process = undefined
+    const file = join(this.#data, 'postmaster.pid')
+    if (existsSync(file)) process.kill(Number(readFileSync(file, 'utf8').split('\n')[0]), 'SIGKILL')
+  }
+
+  async is(role: 'primary' | 'replica'): Promise<boolean> {
+    return (await fetch(`${this.#url}/${role}`)).ok
+  }
+
+  async settings(): Promise<string> {
+    return (await fetch(`${this.#url}/config`)).text()
+  }
+
+  async sql(command: string): Promise<string> {
+    const where = ['-h', '127.0.0.1', '-p', `${this.#port}`, '-U', 'postgres', '-d', 'postgres']
+    return (await run(join(this.#programs.postgres, 'psql'), [...where, '-AtXqc', command], this.#how)).trim()
+  }
+
+  control(...args: readonly string[]): Promise<string> {
+    return this.#control(args)
+  }
+
+  /** Removes what Patroni has in the store. It asks whether that is meant. */
+  remove(): Promise<string> {
+    return this.#control(['remove', SCOPE], `${SCOPE}\nYes I am aware\n`)
+  }
+
+  #control(args: readonly string[], input = ''): Promise<string> {
+    const program = [join(this.#programs.packages, 'bin/patronictl'), '-c', this.#settings]
+    return run(this.#programs.python, [...program, ...args], { ...this.#how, input, timeoutMs: 60_000 })
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    process.off('exit', this.#end)
+    await this.kill()
+  }
+}

@@ -1,0 +1,295 @@
+import assert from 'node:assert/strict'
+import { X509Certificate } from 'node:crypto'
+import { once } from 'node:events'
+import { readFileSync, utimesSync, writeFileSync } from 'node:fs'
+import type { IncomingMessage } from 'node:http'
+import { request } from 'node:https'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { setTimeout } from 'node:timers/promises'
+import { connect } from 'node:tls'
+import { Etcd3 } from 'etcd3'
+import { openBackup } from '../../src/client/backup.ts'
+import { BalsaClient, type Change } from '../../src/index.ts'
+import { TestCluster, type Flags } from '../../test/support/cluster.ts'
+import { reservePorts } from '../../test/support/ports.ts'
+import { run } from '../../test/support/programs.ts'
+import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { Authority, writeFiles } from '../../test/support/tls/authority.ts'
+import { until } from '../../test/support/until.ts'
+import { programOf, ServerProcess } from './servers.ts'
+import type { Checks, Suite } from './suite.ts'
+
+/**
+ * After how much silence these proxies end a stream, in seconds: less than by default, so that nobody has to wait for minutes. A watch
+ * without news has a sign of life every two seconds, and after news the first one within four.
+ */
+const SILENCE = 6
+
+/** For how long nothing happens in a watch, in milliseconds. */
+const QUIET_MS = 9000
+
+const MOST_BYTES = 1536 * 1024
+
+/** Files of a proxy, and how to have it read them again. */
+interface Running {
+  readonly args: readonly string[]
+  /** Has the proxy use its new certificate. */
+  renew(pid: number): unknown
+}
+
+interface Proxy {
+  readonly name: string
+  /** Asks the program for its version. */
+  readonly version: string
+  /** The language of its code in docs/deploy.md. */
+  readonly language: string
+  /** Writes its files. @param parts the code in docs/deploy.md, with the addresses and files of this test */
+  configure(folder: string, parts: readonly string[]): Running
+}
+
+const PROXIES: readonly Proxy[] = [
+  {
+    name: 'nginx',
+    version: '-v',
+    language: 'nginx',
+    configure(folder, [http]) {
+      const file = join(folder, 'nginx.conf')
+      const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
+        .map((name) => `${name}_temp_path ${join(folder, name)};`)
+        .join('\n')
+      const main = `daemon off;\npid ${join(folder, 'pid')};\n${process.getuid?.() === 0 ? 'user root;' : ''}`
+      writeFileSync(file, `${main}\nevents {}\nhttp {\naccess_log off;\n${paths}\n${http}}\n`)
+      return {
+        args: ['-e', 'stderr', '-p', folder, '-c', file],
+        renew: (pid) => process.kill(pid, 'SIGHUP'),
+      }
+    },
+  },
+  {
+    name: 'haproxy',
+    version: '-v',
+    language: 'haproxy',
+    configure(folder, [text]) {
+      const file = join(folder, 'haproxy.cfg')
+      writeFileSync(file, text!)
+      return { args: ['-W', '-f', file], renew: (pid) => process.kill(pid, 'SIGUSR2') }
+    },
+  },
+  {
+    name: 'caddy',
+    version: 'version',
+    language: 'caddyfile',
+    configure(folder, [text]) {
+      const file = join(folder, 'Caddyfile')
+      const admin = `unix/${join(folder, 'admin')}`
+      writeFileSync(
+        file,
+        `{\nadmin ${admin}\nauto_https disable_redirects\ndefault_bind 127.0.0.1\n}\n${text}`,
+      )
+      return {
+        args: ['run', '--config', file, '--adapter', 'caddyfile'],
+        renew: () =>
+          run('caddy', ['reload', '--force', '--config', file, '--adapter', 'caddyfile', '--address', admin]),
+      }
+    },
+  },
+  {
+    name: 'traefik',
+    version: 'version',
+    language: 'yaml',
+    configure(folder, [own, routes]) {
+      const [file, routesFile] = [join(folder, 'traefik.yaml'), join(folder, 'balsa.yaml')]
+      // It would ask its makers for news.
+      const silent = 'global:\n  checkNewVersion: false\n  sendAnonymousUsage: false\n'
+      writeFileSync(file, own!.replace('/etc/traefik/balsa.yaml', routesFile) + silent)
+      writeFileSync(routesFile, routes!)
+      return {
+        args: [`--configFile=${file}`],
+        renew: () => utimesSync(routesFile, new Date(), new Date()),
+      }
+    },
+  },
+]
+
+/** Each proxy as docs/deploy.md configures it, with TLS in front and nodes without it, and with TLS on both sides. */
+export const proxies: readonly Suite[] = PROXIES.map((proxy) => ({
+  name: proxy.name,
+  needs: `${proxy.name}, or micromamba to install it`,
+  async run(checks) {
+    const program = await programOf(proxy.name, proxy.version)
+    await Promise.all([
+      tryProxy(proxy, program, checks, { areSecure: false }),
+      tryProxy(proxy, program, checks, { areSecure: true }),
+    ])
+  },
+}))
+
+/** @param areSecure whether the nodes have TLS, too */
+async function tryProxy(
+  proxy: Proxy,
+  program: string,
+  checks: Checks,
+  { areSecure }: { readonly areSecure: boolean },
+): Promise<void> {
+  const folder = temporaryFolder()
+  const authority = await Authority.create()
+  const renew = async (who: string): Promise<Certificate> => {
+    const pair = await authority.issue(who, { names: ['localhost', '127.0.0.1', 'balsa'] })
+    const files = await writeFiles(folder, who, pair, authority.ca)
+    // HAProxy wants both in one file.
+    writeFileSync(join(folder, `${who}.pem`), pair.cert + pair.key)
+    return { ...files, serial: new X509Certificate(pair.cert).serialNumber }
+  }
+  const [own, nodes] = [await renew('proxy'), await renew('nodes')]
+  const ca = Buffer.from(authority.ca)
+  const [port, nobody] = await reservePorts(2)
+  // Clients may not get around the proxy: nobody is at the address that the nodes tell them.
+  const flags: Flags = {
+    '--advertise': `127.0.0.1:${nobody}`,
+    ...(areSecure && { '--tls-cert': nodes.cert, '--tls-key': nodes.key }),
+  }
+  await using cluster = await TestCluster.start({
+    ...{ nodes: areSecure ? 1 : 3, flags },
+    ...(areSecure && { tls: { ca: authority.ca } }),
+  })
+  const addresses = cluster.nodes.map(({ clientAddress }) => clientAddress)
+  const parts = documented(proxy.language, areSecure).map((code) =>
+    code
+      .replaceAll(/10\.0\.0\.(\d):7001/g, (_, n: string) => addresses[(Number(n) - 1) % addresses.length]!)
+      .replaceAll('/etc/ssl/balsa.crt', own.cert)
+      .replaceAll('/etc/ssl/balsa.key', own.key)
+      .replaceAll('/etc/ssl/balsa.pem', join(folder, 'proxy.pem'))
+      .replaceAll('/etc/ssl/ca.crt', own.ca)
+      .replaceAll(/\b1h\b/g, `${SILENCE}s`)
+      .replace(/^:443 /m, `:${port} `)
+      .replace(/(listen |bind |address: ):?443/, `$1127.0.0.1:${port}`),
+  )
+  const running = proxy.configure(folder, parts)
+  using child = new ServerProcess(program, running.args, folder)
+  const url = `https://localhost:${port}`
+  await until(`${proxy.name} to listen`, async () => (await serialAt(port!).catch(() => '')) !== '', {
+    evidence: () => child.log,
+  })
+
+  const check = (what: string, attempt: () => Promise<unknown>): Promise<boolean> =>
+    checks.check(`${proxy.name}, ${areSecure ? 'TLS on both sides' : 'TLS in front'}: ${what}`, async () => {
+      try {
+        await attempt()
+      } catch (error) {
+        throw new Error(`${(error as Error).message}\n${child.log}`, { cause: error })
+      }
+    })
+  const newClient = () => new BalsaClient({ endpoints: [url], tls: { ca: authority.ca }, timeoutMs: 10_000 })
+  await using client = newClient()
+  const etcd = new Etcd3({ hosts: url, credentials: { rootCertificate: ca } })
+
+  await check('calls', async () => {
+    const { revision } = await client.put('greeting', 'hello')
+    assert.equal((await client.get('greeting'))?.modRevision, revision)
+    assert.equal((await client.cas('greeting', { modRevision: revision }, 'hi')).succeeded, true)
+    assert.equal((await client.members()).length, cluster.nodes.length)
+    assert.notEqual((await client.status()).leader, null)
+    const { chunks } = await openBackup([`localhost:${port}`], { tls: { ca: authority.ca } })
+    for await (const chunk of chunks) assert.ok(chunk.length > 0)
+  })
+  await check("calls of etcd's clients", async () => {
+    await etcd.put('etcd').value('works')
+    assert.equal(await etcd.get('etcd').string(), 'works')
+  })
+  await check("pages and etcd's JSON", async () => {
+    assert.match(await ask(`${url}/readyz`, ca), /^200 /)
+    const key = Buffer.from('etcd').toString('base64')
+    assert.match(await ask(`${url}/v3/kv/range`, ca, JSON.stringify({ key })), /^200 .*"count":"1"/)
+  })
+  await check('a large value', async () => {
+    const value = Buffer.alloc(MOST_BYTES, 'x')
+    for (let i = 0; i < 3; i++) await client.put('large', value)
+    assert.ok(value.equals((await client.get('large'))!.value))
+    const less = value.subarray(0, MOST_BYTES - 1024)
+    await etcd.put('large').value(less)
+    assert.ok(less.equals((await etcd.get('large').buffer())!))
+  })
+  const watch = client.watch({ key: 'rare' })
+  const changes = watch[Symbol.asyncIterator]()
+  const found: string[] = []
+  const watcher = await etcd.watch().key('rare').create()
+  watcher.on('put', ({ value }) => found.push(value.toString()))
+  const hears = async (value: string): Promise<void> => {
+    const next = changes.next()
+    await client.put('rare', value)
+    const { value: change } = (await next) as IteratorYieldResult<Change>
+    assert.equal(change.entry?.text(), value)
+    await until("etcd's client to hear of it", () => found.includes(value))
+  }
+  await check('a watch in which nothing happens for a long time', async () => {
+    await watch.begun
+    await until('the watch to be connected', () => watch.connected)
+    for (const end = Date.now() + QUIET_MS; Date.now() < end; await setTimeout(50)) assert.ok(watch.connected)
+    await hears('first')
+  })
+  await check('a renewed certificate', async () => {
+    const { serial } = await renew('proxy')
+    await running.renew(child.pid)
+    await until('the new certificate', async () => (await serialAt(port!)) === serial)
+    if (areSecure) {
+      const newest = (await renew('nodes')).serial
+      const [, at] = addresses[0]!.split(':')
+      await until("the node's new certificate", async () => (await serialAt(Number(at))) === newest)
+    }
+    await using another = newClient()
+    await another.put('greeting', 'again')
+    await hears('second')
+  })
+  await check('what it says if no node answers', async () => {
+    await Promise.all(cluster.nodes.map((node) => node.kill()))
+    await using another = newClient()
+    await until('an answer of the proxy', async () => {
+      const [first] = (await another.status({ timeoutMs: 5000 })).nodes
+      return /HTTP status 50[234]/.test(first!.health)
+    })
+  })
+  await watcher.cancel().catch(() => {})
+  etcd.close()
+}
+
+interface Certificate {
+  readonly cert: string
+  readonly key: string
+  readonly ca: string
+  readonly serial: string
+}
+
+/** The code for a proxy in the section of docs/deploy.md, changed as its table says for nodes with TLS. */
+function documented(language: string, isForTls: boolean): string[] {
+  const page = readFileSync(new URL('../../docs/deploy.md', import.meta.url), 'utf8')
+  const section = page.split(/^## /m).find((part) => part.startsWith('Behind a proxy\n'))!
+  const code = Array.from(section.matchAll(/^```(\w+)\n(.*?)^```$/gms))
+  const parts = code.filter(([, found]) => found === language).map(([, , text]) => text!)
+  assert.ok(parts.length > 0, `docs/deploy.md has no code for ${language}`)
+  if (!isForTls) return parts
+  const rows = Array.from(section.matchAll(/^\| \w+ +\| `([^`]+)` +\| `([^`]+)` +\|$/gm))
+  const changed = parts.map((text) =>
+    rows.reduce((before, [, from, to]) => before.replaceAll(from!, () => to!), text),
+  )
+  assert.notDeepEqual(changed, parts)
+  return changed
+}
+
+/** Asks as browsers and `curl` do, by HTTP/1.1. Resolves to the status and the text. @param body default: only reads */
+async function ask(url: string, ca: Buffer, body?: string): Promise<string> {
+  const asking = request(url, { ca, method: body === undefined ? 'GET' : 'POST', agent: false }).end(body)
+  const [answer] = (await once(asking, 'response')) as [IncomingMessage]
+  return `${answer.statusCode} ${await text(answer)}`
+}
+
+/** The serial number of the certificate that is shown at a port. */
+async function serialAt(port: number): Promise<string> {
+  const socket = connect({ host: '127.0.0.1', port, rejectUnauthorized: false, ALPNProtocols: ['h2'] })
+  try {
+    await once(socket, 'secureConnect')
+    return socket.getPeerX509Certificate()!.serialNumber
+  } finally {
+    socket.destroy()
+  }
+}

@@ -1,0 +1,89 @@
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { INSTALL_MS, isThere, run } from '../../test/support/programs.ts'
+import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { Missing, startNode, type Checks, type Suite } from './suite.ts'
+
+/** The client of OpenStack, which speaks to the JSON gateway. */
+const ETCD3GW = 'etcd3gw==2.8.0'
+
+/** Each package has its tests with it. */
+export const etcd3gw: Suite = {
+  name: 'etcd3gw',
+  needs: 'Python 3.11 and PyPI',
+  run: (checks) =>
+    runTests(checks, {
+      packages: [ETCD3GW, 'oslotest==6.2.0'],
+      tests: 'etcd3gw.tests.test_etcd3gw.TestEtcd3Gateway',
+    }),
+}
+
+/** OpenStack's locks and groups, on top of etcd3gw. */
+export const tooz: Suite = {
+  name: 'tooz',
+  needs: 'Python 3.11 and PyPI',
+  run: (checks) =>
+    runTests(checks, {
+      packages: [
+        ...['tooz==9.2.0', ETCD3GW, 'testtools==2.9.2', 'fixtures==4.3.2'],
+        // For other stores. The tests load all drivers.
+        ...['sysv_ipc==1.2.0', 'pymemcache==4.0.0', 'redis==8.2.1'],
+      ],
+      tests: 'tooz.tests.test_coordination.TestAPI',
+      // It connects to a port that may be somebody else's.
+      leftOut: ['test_connection_error_bad_host'],
+    }),
+}
+
+interface PythonTests {
+  readonly packages: readonly string[]
+  /** The full name of the class that has them. */
+  readonly tests: string
+  readonly leftOut?: readonly string[]
+}
+
+/** Most tests wait most of the time, so several run at once. Each has keys of its own. */
+const PROCESSES = 4
+const TESTS_MS = 5 * 60_000
+const RUNNER = fileURLToPath(new URL('python-tests.py', import.meta.url))
+
+async function runTests(checks: Checks, { packages, tests, leftOut = [] }: PythonTests): Promise<void> {
+  if (!(await isThere('python3', '--version'))) throw new Missing('there is no python3')
+  const folder = join(temporaryFolder(), 'packages')
+  await installPackages(folder, packages)
+  await using balsa = await startNode()
+  const port = balsa.nodes[0]!.clientAddress.split(':').at(-1)!
+  const parts = Array.from({ length: PROCESSES }, (_, part) =>
+    run('python3', [RUNNER, port, tests, `${part}`, `${PROCESSES}`, ...leftOut], {
+      env: { PYTHONPATH: folder, PYTHONDONTWRITEBYTECODE: '1' },
+      timeoutMs: TESTS_MS,
+    }),
+  )
+  // Some tests print something, too.
+  const lines = (await Promise.all(parts)).flatMap((text) => text.split('\n'))
+  for (const line of lines.filter((each) => each.startsWith('{"name": '))) {
+    const { name, problem } = JSON.parse(line) as { name: string; problem?: string }
+    checks.report(name, problem)
+  }
+}
+
+/** Installs packages from PyPI into a folder. @param python for which Python; default: the first in the PATH */
+export async function installPackages(
+  folder: string,
+  packages: readonly string[],
+  python?: string,
+): Promise<void> {
+  const pip = [
+    '-m',
+    'pip',
+    '--disable-pip-version-check',
+    ...(python === undefined ? [] : ['--python', python]),
+  ]
+  try {
+    await run('python3', [...pip, 'install', '--quiet', '--target', folder, ...packages], {
+      timeoutMs: INSTALL_MS,
+    })
+  } catch (error) {
+    throw new Missing(`${packages[0]} cannot be installed: ${(error as Error).message}`)
+  }
+}

@@ -1,0 +1,58 @@
+import { spawn, type ChildProcess } from 'node:child_process'
+import { once } from 'node:events'
+import { appendFileSync, openSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { INSTALL_MS, isThere, run } from '../../test/support/programs.ts'
+import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { Missing } from './suite.ts'
+
+/** Finds a program, or installs it from conda-forge. @param version the argument that makes it print its version */
+export async function programOf(name: string, version: string, condaPackage = name): Promise<string> {
+  if (await isThere(name, version)) return name
+  if (!(await isThere('micromamba', '--version'))) throw new Missing(`there is no ${name}`)
+  const folder = temporaryFolder()
+  const install = ['create', '--yes', '--quiet', '--prefix', folder, '--channel', 'conda-forge', condaPackage]
+  await run('micromamba', install, { timeoutMs: INSTALL_MS }).catch((error: Error) => {
+    throw new Missing(`${name} cannot be installed: ${error.message}`)
+  })
+  return join(folder, 'bin', name)
+}
+
+/** Ends with this process, however that ends. */
+export class ServerProcess implements Disposable {
+  readonly #log: string
+  readonly #child: ChildProcess
+  readonly #end = (): void => void this.#child.kill('SIGTERM')
+
+  constructor(program: string, args: readonly string[], folder: string, env: NodeJS.ProcessEnv = {}) {
+    this.#log = join(folder, 'log')
+    const log = openSync(this.#log, 'a')
+    this.#child = spawn(program, args, {
+      cwd: folder,
+      env: { ...process.env, HOME: folder, XDG_CONFIG_HOME: folder, XDG_DATA_HOME: folder, ...env },
+      stdio: ['ignore', log, log],
+    })
+    this.#child.on('error', (error) => appendFileSync(this.#log, error.message))
+    process.once('exit', this.#end)
+  }
+
+  get pid(): number {
+    return this.#child.pid!
+  }
+
+  /** The end of what it has logged. */
+  get log(): string {
+    return readFileSync(this.#log, 'utf8').slice(-2000)
+  }
+
+  /** Ends it as a crash would. */
+  async kill(): Promise<void> {
+    process.off('exit', this.#end)
+    if (this.#child.kill('SIGKILL')) await once(this.#child, 'exit')
+  }
+
+  [Symbol.dispose](): void {
+    process.off('exit', this.#end)
+    this.#end()
+  }
+}

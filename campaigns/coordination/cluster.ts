@@ -1,0 +1,109 @@
+import { type ChildProcess, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
+import { FaultsError, LocalTarget, randomSchedule } from '../../src/tools/chaos/index.ts'
+import { Injector } from '../../src/tools/chaos/injector.ts'
+import { Watcher } from '../../src/tools/chaos/watcher.ts'
+import { grpcConnector } from '../../src/client/runtime.ts'
+import { systemClock } from '../../src/clock.ts'
+import { until } from '../../test/support/until.ts'
+
+const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
+const NODES = 3
+
+/** The longest wait for the nodes to come back when all faults are over, in milliseconds. */
+const RETURN_MS = 20_000
+
+/** `balsa cluster start` on this machine, and faults for its nodes as `balsa chaos` has them. */
+export class FaultyCluster implements AsyncDisposable {
+  readonly #process: ChildProcess
+  readonly #target: LocalTarget
+  readonly #watcher: Watcher
+  readonly #injector: Injector
+
+  private constructor(process: ChildProcess, target: LocalTarget) {
+    const [clock, connector] = [systemClock(), grpcConnector()]
+    this.#process = process
+    this.#target = target
+    this.#watcher = new Watcher({ endpoints: target.endpoints, connector, clock })
+    this.#injector = new Injector(target, this.#watcher, clock)
+  }
+
+  static async start(dir: string): Promise<FaultyCluster> {
+    const args = ['cluster', 'start', '--relay', '--nodes', `${NODES}`, '--dir', join(dir, 'cluster')]
+    const env = {
+      ...process.env,
+      BALSA_ELECTION_MS: '500',
+      BALSA_HEARTBEAT_MS: '50',
+      BALSA_MIN_FREE_BYTES: '0',
+    }
+    const node = process.env.BALSA_NODE ?? process.execPath
+    const child = spawn(node, [CLI, ...args, '--base-port', '0'], {
+      stdio: ['ignore', 'pipe', 'inherit'],
+      env,
+    })
+    let said = ''
+    child.stdout.on('data', (chunk: Buffer) => (said += chunk.toString()))
+    while (!said.includes('The cluster is ready')) {
+      if (child.exitCode !== null) throw new Error(`the cluster did not start:\n${said}`)
+      await once(child.stdout, 'data')
+    }
+    return new FaultyCluster(child, await LocalTarget.open(join(dir, 'cluster')))
+  }
+
+  get endpoints(): string[] {
+    return [...this.#target.endpoints.values()]
+  }
+
+  /** The number of faults so far. */
+  get faults(): number {
+    return this.#injector.spans().length
+  }
+
+  /** The faults that there are now, in words. */
+  get troubles(): readonly string[] {
+    return this.#injector.current
+  }
+
+  /** The node that leads, and its term. Undefined while there is none or a node is paused: clients may not have noticed yet. */
+  get reign(): string | undefined {
+    const leader = this.#watcher.leader()
+    const isPaused = this.#injector.current.some((label) => label.endsWith('paused'))
+    return leader === undefined || isPaused ? undefined : `${leader.id} in term ${leader.term}`
+  }
+
+  /** Kills and pauses nodes, as a seed has it. Then all run again. Rejects if one has ended by itself. */
+  async disturb(seed: number, durationMs: number): Promise<void> {
+    const { nodes } = this.#target
+    for (const step of randomSchedule({ seed, nodes, kinds: ['kill', 'pause'], durationMs })) {
+      if ('waitMs' in step) await sleep(step.waitMs)
+      else if ('do' in step)
+        await this.#injector.run(step).catch((error: unknown) => {
+          // Nobody leads, for example.
+          if (!(error instanceof FaultsError)) throw error
+        })
+    }
+    await this.#injector.run({ do: 'resume', node: 'all' })
+    await this.#running('a node has ended by itself', this.#injector.expectedToLive)
+    await this.#injector.run({ do: 'start', node: 'all' })
+    await this.#running('a node does not come back', nodes)
+  }
+
+  /** Waits until nodes answer. */
+  async #running(problem: string, ids: readonly string[]): Promise<void> {
+    const isAway = (id: string): boolean => this.#watcher.view(id).role === 'unreachable'
+    await until('nodes to answer', () => !ids.some(isAway), {
+      patienceMs: RETURN_MS,
+      evidence: () => `: ${problem}: ${ids.filter(isAway).join(', ')}`,
+    })
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#watcher.stop()
+    await this.#target[Symbol.asyncDispose]()
+    this.#process.kill('SIGTERM')
+    if (this.#process.exitCode === null) await once(this.#process, 'exit')
+  }
+}

@@ -1,0 +1,68 @@
+import { createHash } from 'node:crypto'
+import type { Change } from '../../src/index.ts'
+import { describeChange } from '../sim/workload/expected-changes.ts'
+
+const LONGEST_WORDS = 300
+
+/** All changes of one revision that a watch delivered together, in words. */
+export interface Delivery {
+  readonly revision: number
+  readonly changes: readonly string[]
+}
+
+/** Everything that may be asked of a watch. */
+export interface Wanted {
+  readonly has: (key: string) => boolean
+  readonly previous: boolean
+  /** The first and the last revision. */
+  readonly first: number
+  readonly last: number
+}
+
+/** Puts changes of one revision into words, in the order of their keys: a transaction changes them all at once. */
+export function deliveryOf(changes: readonly Change[]): Delivery {
+  return { revision: changes[0]!.revision, changes: changes.map(shortWords).sort() }
+}
+
+/** So many of them are kept that the text of a long one has to be replaced by its hash. */
+function shortWords(change: Change): string {
+  const words = describeChange(change)
+  if (words.length <= LONGEST_WORDS) return words
+  return `${words.slice(0, 40)}… (SHA-1 ${createHash('sha1').update(words).digest('hex')})`
+}
+
+/** The deliveries that a watch should have made. `history` has the changes of each key, the oldest first. */
+export function expectedDeliveries(
+  history: ReadonlyMap<string, readonly Change[]>,
+  { has, previous, first, last }: Wanted,
+): Delivery[] {
+  const byRevision = new Map<number, Change[]>()
+  for (const [key, changes] of history) {
+    if (!has(key)) continue
+    for (const [i, change] of changes.entries()) {
+      const { revision } = change
+      if (revision < first || revision > last) continue
+      const replaced = previous ? changes[i - 1]?.entry : undefined
+      const together = byRevision.get(revision) ?? []
+      together.push(replaced === undefined ? change : { ...change, previous: replaced })
+      byRevision.set(revision, together)
+    }
+  }
+  return Array.from(byRevision.values(), deliveryOf).sort((a, b) => a.revision - b.revision)
+}
+
+/** Says where deliveries first differ from what was expected: something is missing, too much, or not the same. */
+export function firstDifference(
+  found: readonly Delivery[],
+  expected: readonly Delivery[],
+): string | undefined {
+  for (let i = 0; i < Math.max(found.length, expected.length); i++) {
+    const [got, wanted] = [inWords(found[i]), inWords(expected[i])]
+    if (got !== wanted) return `delivery ${i + 1} of ${expected.length} was ${got}, instead of ${wanted}`
+  }
+  return undefined
+}
+
+function inWords(delivery: Delivery | undefined): string {
+  return delivery === undefined ? 'nothing' : `revision ${delivery.revision}: ${delivery.changes.join('; ')}`
+}

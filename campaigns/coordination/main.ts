@@ -1,0 +1,35 @@
+import { Command, InvalidArgumentError } from 'commander'
+import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { runCampaign } from './campaign.ts'
+
+interface Flags {
+  readonly seconds: number
+  readonly seed: number
+}
+
+function whole(text: string): number {
+  const number = Number(text)
+  if (!Number.isSafeInteger(number) || number < 1)
+    throw new InvalidArgumentError('It must be a whole number from 1.')
+  return number
+}
+
+const program = new Command('npm run coordination --')
+  .description(
+    'Watches, mirrors, locks, an election and a job queue, while nodes and their users are killed and paused. ' +
+      'What each of them saw is compared at the end.',
+  )
+  .option('--seconds <seconds>', 'how long there are faults', whole, 45)
+  .option('--seed <seed>', 'draws the same faults', whole, 1)
+const { seconds, seed } = program.parse().opts<Flags>()
+
+const dir = temporaryFolder()
+const checks = await runCampaign({ dir, seconds, seed, say: (line) => console.log(line) })
+const failed = checks.filter(({ problems }) => problems.length > 0)
+for (const { name, problems } of failed) {
+  console.log(`failed: coordination, seed ${seed}: ${name}`)
+  for (const problem of problems.slice(0, 5)) console.log(`  ${problem.slice(0, 1000)}`)
+  if (problems.length > 5) console.log(`  and ${problems.length - 5} more`)
+}
+console.log(`${checks.length - failed.length} passed, ${failed.length} failed, 0 skipped`)
+process.exitCode = failed.length > 0 ? 1 : 0

@@ -1,0 +1,44 @@
+import type { BalsaClient, Entry, Mirror, Range } from '../../src/index.ts'
+
+/** Compares mirrors with scans, at the revision that each mirror has. */
+export class Mirrors {
+  readonly #client: BalsaClient
+  readonly #mirrors: readonly (readonly [Range, Mirror])[]
+  readonly differences: string[] = []
+  comparisons = 0
+
+  private constructor(client: BalsaClient, mirrors: readonly (readonly [Range, Mirror])[]) {
+    this.#client = client
+    this.#mirrors = mirrors
+  }
+
+  static async open(client: BalsaClient, ranges: readonly Range[]): Promise<Mirrors> {
+    const mirrors = ranges.map(async (range) => [range, await client.mirror(range)] as const)
+    return new Mirrors(client, await Promise.all(mirrors))
+  }
+
+  /** True if all show the store as it was at this revision or later. */
+  have(revision: number): boolean {
+    return this.#mirrors.every(([, mirror]) => mirror.revision >= revision)
+  }
+
+  /** Rejects with the errors of a scan. */
+  async compare(): Promise<void> {
+    for (const [range, mirror] of this.#mirrors) {
+      const { revision } = mirror
+      const shown = Array.from(mirror.values(), inWords).sort()
+      const found: string[] = []
+      for await (const entry of this.#client.scan(range, { revision })) found.push(inWords(entry))
+      this.comparisons++
+      const [one, other] = [shown.join(', '), found.sort().join(', ')]
+      if (one !== other) {
+        const what = `a mirror of ${JSON.stringify(range)} at revision ${revision}`
+        this.differences.push(`${what} had ${one}, instead of ${other}`)
+      }
+    }
+  }
+}
+
+function inWords(entry: Entry): string {
+  return `${Buffer.from(entry.key).toString()} = ${entry.text()} since ${entry.modRevision}`
+}

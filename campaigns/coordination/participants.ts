@@ -1,0 +1,147 @@
+import { type ChildProcess, fork } from 'node:child_process'
+import { once } from 'node:events'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
+import { RUN_TYPESCRIPT } from '../../scripts/lib/typescript.mjs'
+import type { Dice } from '../sim/engine/dice.ts'
+import type { Answer, News, Part } from './messages.ts'
+import { Registers } from './registers.ts'
+import { now, type Span, type Tenure } from './tenures.ts'
+
+const PROGRAM = fileURLToPath(new URL('participant.ts', import.meta.url))
+
+/** The time between two faults, and the length of a pause, in milliseconds. Some pauses are longer than a lease. */
+const CALM_MS = [5000, 8000] as const
+const PAUSE_MS = [1000, 5000] as const
+
+interface Running {
+  readonly name: string
+  readonly process: ChildProcess
+  readonly tenures: Map<number, Tenure>
+  /** True once it has told anything. */
+  isBusy: boolean
+}
+
+/** The processes that take part, and what they told. Each is killed or paused now and then. */
+export class Participants {
+  readonly registers = new Registers()
+  readonly stalls = new Map<string, Span[]>()
+  readonly done = new Set<string>()
+  readonly #part: Omit<Part, 'name'>
+  readonly #running: Running[]
+  /** Ended tenures. */
+  readonly #tenures: Tenure[] = []
+  #started = 0
+  kills = 0
+  pauses = 0
+  /** Grows with each fault and with the end of each. */
+  changes = 0
+  /** Participants that ended although nobody killed them. */
+  readonly deaths: string[] = []
+
+  constructor(count: number, part: Omit<Part, 'name'>) {
+    this.#part = part
+    this.#running = Array.from({ length: count }, () => this.#start())
+  }
+
+  /** True if all have begun. */
+  get areBusy(): boolean {
+    return this.#running.every(({ isBusy }) => isBusy)
+  }
+
+  /** All tenures so far. Those that go on end now. */
+  get tenures(): Tenure[] {
+    const until = now()
+    const open = this.#running.flatMap(({ tenures }) => Array.from(tenures.values()))
+    return [...this.#tenures, ...open.map((tenure) => ({ ...tenure, until }))]
+  }
+
+  /** Kills or pauses one after the other, until the signal is aborted. */
+  async disturb(dice: Dice, signal: AbortSignal): Promise<void> {
+    const pass = (ms: number): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {})
+    for (;;) {
+      await pass(dice.between(...CALM_MS))
+      if (signal.aborted) return
+      const place = dice.below(this.#running.length)
+      if (dice.chance(0.5)) {
+        await this.#kill(this.#running[place]!)
+        this.#running[place] = this.#start()
+      } else {
+        const { process } = this.#running[place]!
+        this.pauses++
+        this.changes++
+        process.kill('SIGSTOP')
+        await pass(dice.between(...PAUSE_MS))
+        process.kill('SIGCONT')
+        this.changes++
+      }
+    }
+  }
+
+  /** Lets all give back what they have, and end. */
+  async stop(): Promise<void> {
+    const ended = this.#running.map(({ process }) => once(process, 'exit'))
+    for (const { process } of this.#running) process.send('stop')
+    await Promise.all(ended)
+  }
+
+  /** Ends all at once. */
+  [Symbol.dispose](): void {
+    for (const { process } of this.#running) process.kill('SIGKILL')
+  }
+
+  #start(): Running {
+    const name = `participant ${++this.#started}`
+    const part: Part = { ...this.#part, name }
+    const process = fork(PROGRAM, [JSON.stringify(part)], { execArgv: RUN_TYPESCRIPT })
+    const running = { name, process, tenures: new Map<number, Tenure>(), isBusy: false }
+    process.on('message', (news: News) => this.#hear(running, news))
+    process.once('exit', (code, signal) => {
+      if (code !== 0 && signal !== 'SIGKILL') this.deaths.push(`${name} ended with ${signal ?? code}`)
+    })
+    return running
+  }
+
+  async #kill({ process, tenures }: Running): Promise<void> {
+    this.kills++
+    this.changes++
+    // What it told before arrives until the channel closes.
+    const closed = once(process, 'close')
+    const until = now()
+    process.kill('SIGKILL')
+    await closed
+    for (const tenure of tenures.values()) this.#tenures.push({ ...tenure, until })
+  }
+
+  #hear(running: Running, news: News): void {
+    const { name, process, tenures } = running
+    running.isBusy = true
+    switch (news.type) {
+      case 'has': {
+        const { tenure, resource, token, at } = news
+        tenures.set(tenure, { holder: name, resource, token, from: at, until: Infinity })
+        return
+      }
+      case 'left': {
+        const tenure = tenures.get(news.tenure)
+        if (tenure === undefined) return
+        tenures.delete(news.tenure)
+        this.#tenures.push({ ...tenure, until: news.at, taken: news.taken })
+        return
+      }
+      case 'done':
+        this.done.add(news.job)
+        return
+      case 'stalled': {
+        const stalls = this.stalls.get(name) ?? []
+        this.stalls.set(name, [...stalls, news])
+        return
+      }
+      case 'visit': {
+        const { id, register, token, value, at } = news
+        const answer: Answer = { id, value: this.registers.visit(register, token, value, at) }
+        if (process.connected) process.send(answer, () => {})
+      }
+    }
+  }
+}

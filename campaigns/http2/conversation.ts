@@ -1,0 +1,193 @@
+import { Flag, FrameType, PREFACE, Setting } from '../../src/rpc/http2/frames.ts'
+import { encodeHeaders, type Field } from '../../src/rpc/http2/hpack.ts'
+import { frame, settings, uint32 } from '../../test/rpc/http2/support.ts'
+import type { Dice } from '../sim/engine/dice.ts'
+
+/** One side of a connection, as the bytes that it sends. */
+export interface Conversation {
+  readonly bytes: Buffer
+  /** Whether it keeps to the rules. */
+  readonly isCorrect: boolean
+}
+
+/** Header fields that use everything that HPACK has, encoded. Those of the first list name the three newest kept ones. */
+const KNOWN = fields('be', 'c0', '7f00012d')
+const KEPT = fields('4001780131', '4001780132', '40 8825a849e95ba97d7f 8925a849e95bb8e8b4bf')
+const OTHERS = [
+  ...fields('0001780133', '5886a8eb10649cbf', '0f0d0135'),
+  encodeHeaders([['grpc-encoding', 'gzip']]),
+  encodeHeaders([['grpc-timeout', '1m']]),
+]
+
+function fields(...hex: string[]): Buffer[] {
+  return hex.map((each) => Buffer.from(each.replaceAll(' ', ''), 'hex'))
+}
+
+/** Before any field: the table becomes empty, and gets its size again. */
+const EMPTIED = Buffer.from('203fe11f', 'hex')
+
+/** What a client says to a server, or a server to a client that has begun the streams 1 to 9. */
+export class Speaker {
+  readonly #dice: Dice
+  readonly #isClient: boolean
+  readonly #paths: readonly string[]
+  readonly #open: number[] = []
+  #next = 1
+  /** How many fields the dynamic table has. */
+  #kept = 0
+
+  constructor(dice: Dice, side: 'client' | 'server', paths: readonly string[] = ['/service/method']) {
+    this.#dice = dice
+    this.#isClient = side === 'client'
+    this.#paths = paths
+    if (side === 'server') this.#open.push(1, 3, 5, 7, 9)
+  }
+
+  /** Draws a conversation. Most have mistakes, some few and some many. */
+  speak(): Conversation {
+    const dice = this.#dice
+    const window = dice.pick([0, 5, 65_535, 2 ** 30])
+    const frames = [frame(FrameType.Settings, 0, 0, settings([Setting.InitialWindowSize, window]))]
+    for (let left = dice.below(60); left > 0; left--) frames.push(this.#frame())
+    const mistakes = dice.pick([0, 0.02, 0.1, 0.5])
+    let isCorrect = true
+    const sent = frames.flatMap((each) => {
+      if (!dice.chance(mistakes)) return [each]
+      isCorrect = false
+      return this.#mistaken(each)
+    })
+    return { bytes: Buffer.concat(this.#isClient ? [PREFACE, ...sent] : sent), isCorrect }
+  }
+
+  #frame(): Buffer {
+    const dice = this.#dice
+    const id = this.#open.length > 0 ? dice.pick(this.#open) : 0
+    const kind = dice.below(10)
+    if (this.#isClient && (id === 0 || kind < 3)) return this.#request()
+    if (id === 0 || kind === 3) return this.#aside()
+    if (kind === 4) return this.#trailers(id)
+    if (kind === 5) {
+      this.#forget(id)
+      return frame(FrameType.RstStream, 0, id, uint32(8))
+    }
+    if (kind === 6) return frame(FrameType.WindowUpdate, 0, id, uint32(1 + dice.below(70_000)))
+    const ended = dice.chance(0.3)
+    if (ended) this.#forget(id)
+    return this.#data(id, ended)
+  }
+
+  #request(): Buffer {
+    const id = this.#next
+    this.#next += 2
+    const ended = this.#dice.chance(0.2)
+    if (!ended) this.#open.push(id)
+    const fields: Field[] = [
+      [':method', 'POST'],
+      [':scheme', 'http'],
+      [':path', this.#dice.pick(this.#paths)],
+      ['content-type', 'application/grpc'],
+    ]
+    return this.#headers(id, encodeHeaders(fields), ended)
+  }
+
+  #trailers(id: number): Buffer {
+    const isResponse = !this.#isClient && this.#dice.chance(0.5)
+    if (!isResponse) this.#forget(id)
+    const fields: Field[] = isResponse ? [[':status', '200']] : [['grpc-status', '0']]
+    return this.#headers(id, encodeHeaders(fields), !isResponse)
+  }
+
+  /** A header block in any number of frames. */
+  #headers(id: number, fields: Buffer, ended: boolean): Buffer {
+    const dice = this.#dice
+    const parts = [fields]
+    if (dice.chance(0.05)) {
+      parts.unshift(EMPTIED)
+      this.#kept = 0
+    }
+    for (let left = dice.below(4); left > 0; left--) {
+      const kind = dice.below(3)
+      if (kind === 0) this.#kept++
+      parts.push(dice.pick(kind === 0 ? KEPT : kind === 1 && this.#kept >= 3 ? KNOWN : OTHERS))
+    }
+    const frames = parts.map((part, at) => {
+      const flags = at === parts.length - 1 ? Flag.EndHeaders : 0
+      if (at > 0) return frame(FrameType.Continuation, flags, id, part)
+      return frame(FrameType.Headers, flags | (ended ? Flag.EndStream : 0), id, part)
+    })
+    return Buffer.concat(frames)
+  }
+
+  /** A message of gRPC, or a part of one, or several. */
+  #data(id: number, ended: boolean): Buffer {
+    const dice = this.#dice
+    const length = dice.pick([0, 1, 5, 100, 3000])
+    const message = Buffer.concat([
+      Buffer.of(dice.chance(0.1) ? 1 : 0),
+      uint32(length),
+      Buffer.alloc(length, 'abc'),
+    ])
+    const payload = dice.chance(0.3) ? message.subarray(dice.below(message.length)) : message
+    const flags = ended ? Flag.EndStream : 0
+    if (dice.chance(0.8)) return frame(FrameType.Data, flags, id, payload)
+    const padding = dice.below(20)
+    const padded = Buffer.concat([Buffer.of(padding), payload, Buffer.alloc(padding)])
+    return frame(FrameType.Data, flags | Flag.Padded, id, padded)
+  }
+
+  /** Something about the whole connection, or about nothing. */
+  #aside(): Buffer {
+    const dice = this.#dice
+    return dice.pick([
+      () => frame(FrameType.Ping, dice.below(2), 0, Buffer.alloc(8, dice.below(256))),
+      () => frame(FrameType.Settings, 0, 0, settings([Setting.InitialWindowSize, dice.below(100_000)])),
+      () => frame(FrameType.Settings, 0, 0, settings([Setting.MaxConcurrentStreams, dice.below(5)])),
+      () => frame(FrameType.Settings, Flag.Ack, 0),
+      () => frame(FrameType.WindowUpdate, 0, 0, uint32(1 + dice.below(100_000))),
+      () => frame(FrameType.Priority, 0, 1 + dice.below(20), Buffer.alloc(5)),
+      () => frame(10 + dice.below(200), dice.below(256), dice.below(20), Buffer.alloc(dice.below(50))),
+    ])()
+  }
+
+  #forget(id: number): void {
+    this.#open.splice(this.#open.indexOf(id), 1)
+  }
+
+  #mistaken(right: Buffer): Buffer[] {
+    const dice = this.#dice
+    const wrong = Buffer.from(right)
+    switch (dice.below(8)) {
+      case 0:
+        return []
+      case 1:
+        return [right, right]
+      case 2:
+        return [right.subarray(0, dice.below(right.length))]
+      case 3:
+        return [Buffer.from(Array.from({ length: dice.below(40) }, () => dice.below(256))), right]
+      case 4: // another type
+        wrong[3] = dice.below(11)
+        return [wrong]
+      case 5: // other flags
+        wrong[4] = dice.below(256)
+        return [wrong]
+      case 6: // another stream
+        wrong[8] = dice.below(20)
+        return [wrong]
+    }
+    wrong[dice.below(wrong.length)] = dice.below(256)
+    return [wrong]
+  }
+}
+
+/** Cuts bytes into pieces of any length. */
+export function cut(bytes: Buffer, dice: Dice): Buffer[] {
+  const most = dice.pick([1, 10, 100, 5000])
+  const pieces: Buffer[] = []
+  for (let at = 0; at < bytes.length;) {
+    const end = at + 1 + dice.below(most)
+    pieces.push(bytes.subarray(at, end))
+    at = end
+  }
+  return pieces
+}

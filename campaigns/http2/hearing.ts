@@ -1,0 +1,140 @@
+import assert from 'node:assert/strict'
+import { Backlog, NodeBacklog } from '../../src/rpc/backlog.ts'
+import { Connection, type ConnectionOptions } from '../../src/rpc/http2/connection.ts'
+import { ErrorCode, Flag, FrameType, MAX_FRAME_BYTES, PREFACE } from '../../src/rpc/http2/frames.ts'
+import { CONNECTION_LIMITS } from '../../src/rpc/http2/limits.ts'
+import type { Http2Stream } from '../../src/rpc/http2/stream.ts'
+import {
+  Accepted,
+  codeName,
+  framesOf,
+  Heard,
+  MemorySocket,
+  REQUEST,
+  turn,
+} from '../../test/rpc/http2/support.ts'
+import { Dice } from '../sim/engine/dice.ts'
+import { cut, Speaker } from './conversation.ts'
+
+/** What came of a conversation, from the side that heard it. */
+interface Outcome {
+  readonly streams: readonly (readonly string[])[]
+  /** Why the connection ended, if it has. */
+  readonly goodbye: string | undefined
+}
+
+interface Hearing {
+  readonly seed: number
+  readonly windowBytes: number
+  /** Time passes between the pieces. */
+  readonly slowly: boolean
+}
+
+const LIMITS = { ...CONNECTION_LIMITS, streams: 8, headerBytes: 1000 }
+/** Enough for every conversation; the other one for few. */
+const WINDOWS = [2 ** 20, 2 ** 20, 2 ** 20, 5000] as const
+const NO_BYTES = new Uint8Array(0)
+
+/**
+ * Draws a conversation by its seed and lets a connection hear it: at once, in pieces, and in pieces with time between
+ * them. Throws if the connection throws, leaves without a word, keeps something, or hears what depends on the cuts.
+ */
+export async function converse(seed: number): Promise<void> {
+  const dice = new Dice(seed)
+  const side = dice.pick(['client', 'server'] as const)
+  const windowBytes = dice.pick(WINDOWS)
+  const { bytes, isCorrect } = new Speaker(dice, side).speak()
+  const hear = side === 'client' ? heardByServer : heardByClient
+  const whole = await hear([bytes], { seed, windowBytes, slowly: false })
+  if (isCorrect && windowBytes === WINDOWS[0]) assert.equal(whole.goodbye, undefined)
+  assert.deepEqual(await hear(cut(bytes, dice), { seed, windowBytes, slowly: false }), whole)
+  await hear(cut(bytes, dice), { seed, windowBytes, slowly: true })
+}
+
+async function heardByServer(pieces: readonly Buffer[], how: Hearing): Promise<Outcome> {
+  const { seed, slowly, windowBytes } = how
+  const node = new NodeBacklog()
+  const options: ConnectionOptions = { limits: LIMITS, windowBytes, backlog: new Backlog(node) }
+  const accepted = new Accepted(options, (heard) => react(heard.stream, seed))
+  await feed(accepted, pieces, slowly)
+  const { goodbye } = accepted
+  assertFrames(accepted.socket.written)
+  if (accepted.isClosed && !haveGoAway(pieces)) assert.match(goodbye ?? '', /^[A-Z]\w+: ./)
+  accepted.connection.destroy()
+  await turn()
+  assert.equal(node.bytes, 0, 'nothing waits any more')
+  return { streams: accepted.streams.map(({ events }) => events), goodbye }
+}
+
+async function heardByClient(pieces: readonly Buffer[], how: Hearing): Promise<Outcome> {
+  const { seed, slowly, windowBytes } = how
+  const socket = new MemorySocket()
+  const connection = Connection.dial({ closed: () => {} }, { limits: LIMITS, windowBytes })
+  const streams = [1, 2, 3, 4, 5].map(() => {
+    const heard = new Heard()
+    return { heard, stream: connection.request(REQUEST, false, heard) }
+  })
+  connection.attach(socket)
+  for (const { stream } of streams) react(stream, seed)
+  await turn()
+  await feed({ connection, socket }, pieces, slowly)
+  const written = socket.written.subarray(PREFACE.length)
+  assertFrames(written)
+  const last = framesOf(written).find(({ type }) => type === FrameType.GoAway)
+  if (connection.isClosed && !haveGoAway(pieces)) assert.ok(last !== undefined && last.payload.length > 8)
+  connection.destroy()
+  await turn()
+  const goodbye = last && `${codeName(last.payload.readUInt32BE(4))}: ${last.payload.toString('utf8', 8)}`
+  return { streams: streams.map(({ heard }) => heard.events), goodbye }
+}
+
+/** Does something with a stream that depends on nothing but its number and the seed. */
+function react(stream: Http2Stream, seed: number): void {
+  const dice = new Dice(seed + stream.id)
+  const says = dice.below(5)
+  if (says === 0) stream.headers(REQUEST, true)
+  else if (says === 1) {
+    stream.headers(REQUEST, false)
+    stream.data(NO_BYTES, new Uint8Array(1 + dice.below(200_000)))
+    stream.headers(REQUEST, true)
+  } else if (says === 2) {
+    stream.pause()
+    if (dice.chance(0.5)) stream.resume()
+  } else if (says === 3) {
+    for (let left = dice.below(20); left > 0; left--)
+      stream.data(NO_BYTES, new Uint8Array(1 + dice.below(20_000)))
+    stream.end()
+  } else if (dice.chance(0.3)) stream.reset(ErrorCode.Cancel)
+}
+
+/** @param slowly time passes between the pieces, and the other side does not always take what is written */
+async function feed(
+  { connection, socket }: { readonly connection: Connection; readonly socket: MemorySocket },
+  pieces: readonly Buffer[],
+  slowly: boolean,
+): Promise<void> {
+  const every = Math.ceil(pieces.length / 50)
+  for (const [at, piece] of pieces.entries()) {
+    connection.receive(piece)
+    if (!slowly || at % every > 0) continue
+    if (piece[0]! % 3 === 0) socket.stuck = true
+    else if (piece[0]! % 3 === 1) socket.unstick()
+    else socket.takeOne()
+    await turn()
+  }
+  socket.unstick()
+  for (let left = slowly ? 5 : 1; left > 0; left--) await turn()
+}
+
+/** Whether the other side has said that it leaves. Whatever it says then, it may find the connection closed. */
+function haveGoAway(pieces: readonly Buffer[]): boolean {
+  return /\x07.\0\0\0\0/s.test(Buffer.concat(pieces).toString('latin1'))
+}
+
+function assertFrames(bytes: Buffer): void {
+  for (const { type, flags, payload } of framesOf(bytes)) {
+    assert.ok(payload.length <= MAX_FRAME_BYTES)
+    const isIdle = type === FrameType.Data && payload.length === 0 && (flags & Flag.EndStream) === 0
+    assert.ok(!isIdle, 'a frame with nothing in it')
+  }
+}

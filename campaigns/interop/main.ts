@@ -1,0 +1,97 @@
+import { join } from 'node:path'
+import { Command } from 'commander'
+import { isThere, run } from '../../test/support/programs.ts'
+import { temporaryFolder } from '../../test/support/temporary-folder.ts'
+import { balsaCases } from './balsa-client.ts'
+import type { Case } from './cases.ts'
+import { grpcJsCases } from './grpc-js-client.ts'
+import { curlCases, goCases, h2specCases, pythonCases } from './peers.ts'
+import { installGoPrograms, installGrpcio, withGoServer } from './programs.ts'
+import { startGrpcJsServer, startTestServer } from './server.ts'
+
+const { only = '' } = new Command('npm run interop --')
+  .description(
+    'Balsa’s gRPC server and client against those of others. Installs the others, in pinned versions.',
+  )
+  .option('--only <text>', 'only cases whose names contain it')
+  .parse()
+  .opts<{ readonly only?: string }>()
+
+/** How long a case may take, in milliseconds. */
+const PATIENCE_MS = 60_000
+
+const counts = { passed: 0, failed: 0, skipped: 0 }
+
+function passed(name: string, ms: number): void {
+  counts.passed++
+  console.log(`ok    ${name} (${Math.round(ms)} ms)`)
+}
+
+function failed(name: string, error: unknown): void {
+  counts.failed++
+  console.log(`failed: ${name}: ${error instanceof Error ? error.message : String(error)}`)
+}
+
+function skipped(what: string, count: number, why: string): void {
+  counts.skipped += count
+  console.log(`######## SKIPPED: ${what}: ${why} ########`)
+}
+
+async function tryAll(who: string, cases: readonly Case[], address: string): Promise<void> {
+  for (const { name, run } of cases) {
+    const whole = `${who}: ${name}`
+    if (!whole.includes(only)) continue
+    const began = performance.now()
+    let timer: NodeJS.Timeout | undefined
+    const late = new Promise((_, reject) => {
+      timer = setTimeout(() => reject(new Error(`it took more than ${PATIENCE_MS / 1000} s`)), PATIENCE_MS)
+    })
+    try {
+      await Promise.race([run(address), late])
+      passed(whole, performance.now() - began)
+    } catch (error) {
+      failed(whole, error)
+    } finally {
+      clearTimeout(timer)
+    }
+  }
+}
+
+async function withGo(folder: string, address: string): Promise<void> {
+  const count = goCases(folder).length + h2specCases(folder).length + balsaCases.length
+  if (!(await isThere('go', 'version'))) return skipped('gRPC in Go, and h2spec', count, 'there is no Go')
+  await installGoPrograms(folder)
+  await tryAll('grpc-go calls Balsa', goCases(folder), address)
+  await tryAll('h2spec', h2specCases(folder), address)
+  await withGoServer(join(folder, 'server'), (server) => tryAll('Balsa calls grpc-go', balsaCases, server))
+}
+
+async function withPython(folder: string, address: string): Promise<void> {
+  const python = await installGrpcio(join(folder, 'python'))
+  if (python !== undefined) await tryAll('grpcio calls Balsa', pythonCases(python), address)
+  else skipped('gRPC in Python', pythonCases('').length, 'python3 cannot make a virtual environment')
+}
+
+async function withCurl(address: string): Promise<void> {
+  const version = await run('curl', ['--version']).catch(() => '')
+  if (version.includes('HTTP2')) await tryAll('curl', curlCases, address)
+  else skipped('curl', curlCases.length, 'there is none that speaks HTTP/2')
+}
+
+const folder = temporaryFolder()
+const server = await startTestServer()
+const grpcJs = await startGrpcJsServer()
+const address = `127.0.0.1:${server.port}`
+try {
+  await tryAll('grpc-js calls Balsa', grpcJsCases, address)
+  await tryAll('Balsa calls grpc-js', balsaCases, `127.0.0.1:${grpcJs.port}`)
+  await tryAll('Balsa calls Balsa', balsaCases, address)
+  await withCurl(address)
+  await withPython(folder, address).catch((error: unknown) => failed('gRPC in Python', error))
+  await withGo(folder, address).catch((error: unknown) => failed('gRPC in Go', error))
+} finally {
+  server.stop()
+  grpcJs.stop()
+}
+console.log(`${counts.passed} passed, ${counts.failed} failed, ${counts.skipped} skipped`)
+process.exit(counts.failed === 0 ? 0 : 1)

@@ -1,0 +1,112 @@
+import assert from 'node:assert/strict'
+import { join } from 'node:path'
+import { run } from '../../test/support/programs.ts'
+import type { Case } from './cases.ts'
+import { pythonClient } from './programs.ts'
+
+/** What gRPC's own client tries, but for what needs credentials. */
+const GO = [
+  'empty_unary',
+  'large_unary',
+  'client_streaming',
+  'server_streaming',
+  'ping_pong',
+  'empty_stream',
+  'timeout_on_sleeping_server',
+  'cancel_after_begin',
+  'cancel_after_first_response',
+  'status_code_and_message',
+  'special_status_message',
+  'custom_metadata',
+  'unimplemented_method',
+  'unimplemented_service',
+]
+
+/** The functions of the client in Python. */
+const PYTHON = [
+  'empty_unary',
+  'large_unary',
+  'compressed_unary',
+  'compressed_streaming',
+  'server_streaming',
+  'ping_pong',
+  'half_duplex',
+  'deadline',
+  'cancel',
+  'status_and_message',
+  'metadata',
+  'many_at_once',
+]
+
+/** How many tests of HTTP/2 h2spec has. */
+const H2SPEC_TESTS = 145
+
+/** The cases of the client in Go that lies in `folder`. */
+export function goCases(folder: string): readonly Case[] {
+  return GO.map((name) => ({
+    name,
+    async run(address) {
+      const [host, port] = split(address)
+      const client = join(folder, 'client')
+      await run(client, ['-server_host', host, '-server_port', port, '-test_case', name])
+    },
+  }))
+}
+
+/** The tests of the h2spec that lies in `folder`, as one case. */
+export function h2specCases(folder: string): readonly Case[] {
+  return [
+    {
+      name: `${H2SPEC_TESTS} tests of HTTP/2`,
+      async run(address) {
+        const [host, port] = split(address)
+        const output = await run(join(folder, 'h2spec'), ['-h', host, '-p', port, '-o', '2'])
+        const [, tests, passed] = /^(\d+) tests, (\d+) passed/m.exec(output) ?? []
+        assert.deepEqual([tests, passed].map(Number), [H2SPEC_TESTS, H2SPEC_TESTS], output)
+      },
+    },
+  ]
+}
+
+/** The cases of the client in Python. @param python one that has grpcio */
+export function pythonCases(python: string): readonly Case[] {
+  return PYTHON.map((name) => ({
+    name,
+    run: async (address) => void (await run(python, [pythonClient, address, name])),
+  }))
+}
+
+/** What people try by hand. */
+export const curlCases: readonly Case[] = Object.freeze([
+  {
+    name: 'GET is answered in words',
+    async run(address) {
+      assert.match(await curl([`http://${address}/`]), /^HTTP\/2 415 .*This port speaks gRPC only/s)
+    },
+  },
+  {
+    name: 'HEAD is answered',
+    async run(address) {
+      assert.match(await curl(['--head', `http://${address}/`]), /^HTTP\/2 415 /)
+    },
+  },
+  {
+    name: 'POST of a message is answered with a message',
+    async run(address) {
+      const headers = ['-H', 'content-type: application/grpc', '-H', 'te: trailers']
+      const url = `http://${address}/grpc.testing.TestService/EmptyCall`
+      const answer = await curl([...headers, '--data-binary', '@-', url], new Uint8Array(5))
+      assert.match(answer, /^HTTP\/2 200 .*\r\n\r\n\0{5}/s)
+    },
+  },
+])
+
+function curl(args: readonly string[], input?: Uint8Array): Promise<string> {
+  const options = ['--silent', '--show-error', '--include', '--max-time', '10', '--http2-prior-knowledge']
+  return run('curl', [...options, ...args], { ...(input && { input }) })
+}
+
+function split(address: string): [host: string, port: string] {
+  const at = address.lastIndexOf(':')
+  return [address.slice(0, at), address.slice(at + 1)]
+}

@@ -1,0 +1,57 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { connect } from 'node:net'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { reservePorts } from '../../test/support/ports.ts'
+import { INSTALL_MS, isThere, run } from '../../test/support/programs.ts'
+import { until } from '../../test/support/until.ts'
+
+/** What is installed, in which versions. */
+const PEERS = fileURLToPath(new URL('peers', import.meta.url))
+
+/** Builds gRPC's interoperability client and server in Go, and h2spec, as `client`, `server` and `h2spec` in `folder`. */
+export async function installGoPrograms(folder: string): Promise<void> {
+  const env = { GOBIN: folder, GOFLAGS: '-buildvcs=false' }
+  await run('go', ['install', 'tool'], { cwd: PEERS, env, timeoutMs: INSTALL_MS })
+}
+
+/** Installs grpcio into a new environment in `folder`. Returns its Python; undefined if Python can make none here. */
+export async function installGrpcio(folder: string): Promise<string | undefined> {
+  if (!(await isThere('python3', '-m', 'venv', folder))) return undefined
+  const python = join(folder, 'bin/python')
+  const pip = ['-m', 'pip', 'install', '--disable-pip-version-check', '--only-binary', ':all:']
+  await run(python, [...pip, '-r', join(PEERS, 'requirements.txt')], { timeoutMs: INSTALL_MS })
+  return python
+}
+
+/** The client for grpcio. */
+export const pythonClient: string = join(PEERS, 'client.py')
+
+/** Starts gRPC's server in Go, and runs something with its address. */
+export async function withGoServer(program: string, use: (address: string) => Promise<void>): Promise<void> {
+  const [port] = await reservePorts(1)
+  const server = spawn(program, ['-port', String(port)], { stdio: 'ignore' })
+  const ended = once(server, 'exit')
+  try {
+    await until(`${program} to listen`, () => {
+      if (server.exitCode !== null) throw new Error(`${program} ended with ${server.exitCode}`)
+      return accepts(port!)
+    })
+    await use(`127.0.0.1:${port}`)
+  } finally {
+    server.kill()
+    await ended
+  }
+}
+
+function accepts(port: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect(port, '127.0.0.1')
+    socket.once('error', () => resolve(false))
+    socket.once('connect', () => {
+      socket.destroy()
+      resolve(true)
+    })
+  })
+}

@@ -1,0 +1,126 @@
+import {
+  check,
+  HistoryRecorder,
+  registerModel,
+  renderText,
+  type RegisterInput,
+  type RegisterOutput,
+} from '../../src/tools/check/index.ts'
+import { MaelstromError, type Body } from '../../src/tools/maelstrom/protocol.ts'
+import type { Dice } from '../sim/engine/dice.ts'
+import { DEFINITE, type Client, type Reply } from './client.ts'
+import type { Workload } from './workload.ts'
+
+/** After so many operations a key is left alone: a checker's work grows faster than a key's history. */
+const OPERATIONS_PER_KEY = 100
+
+/** Clients to a key: so many that they get in each other's way. */
+const CLIENTS_PER_KEY = 10
+
+/** How often a cas expects the value that was seen last. */
+const WELL_INFORMED = 0.7
+
+/** How hard the checker tries. */
+const MAX_STEPS = 20_000_000
+
+type Operation =
+  | { readonly op: 'read'; readonly key: string }
+  | { readonly op: 'write'; readonly key: string; readonly value: number }
+  | { readonly op: 'cas'; readonly key: string; readonly expected: number; readonly value: number }
+
+/** A key that is worked on, and the values that its clients have seen or written. */
+interface Key {
+  readonly name: string
+  readonly seen: number[]
+  operations: number
+}
+
+/** Clients that read, write, compare and swap registers. */
+export class LinKv implements Workload {
+  readonly #dice: Dice
+  readonly #recorder = new HistoryRecorder({ now: () => performance.now() })
+  readonly #keys: Key[]
+  #keyCount = 0
+  #lastValue = 0
+  readonly answers = new Set<unknown>([MaelstromError.KeyDoesNotExist, MaelstromError.PreconditionFailed])
+
+  /** @param clients how many there will be */
+  constructor(dice: Dice, clients: number) {
+    this.#dice = dice
+    this.#keys = Array.from({ length: Math.max(1, Math.round(clients / CLIENTS_PER_KEY)) }, () =>
+      this.#newKey(),
+    )
+  }
+
+  ask(client: Client): Promise<Reply> {
+    return this.#one(client, this.#draw())
+  }
+
+  async readAll(clients: readonly Client[]): Promise<void> {
+    for (const { name } of this.#keys) {
+      await Promise.all(clients.map((client) => this.#one(client, { op: 'read', key: name })))
+    }
+  }
+
+  judge(): ReturnType<Workload['judge']> {
+    const history = this.#recorder.operations<RegisterInput, RegisterOutput>()
+    const result = check(history, registerModel, { maxSteps: MAX_STEPS })
+    if (result.verdict === 'linearizable') return { verdict: 'valid', explanation: '' }
+    return { verdict: result.verdict, explanation: renderText(result) }
+  }
+
+  /** As `balsa check` reads it. */
+  toText(): string {
+    return this.#recorder.toText()
+  }
+
+  #draw(): Operation {
+    const dice = this.#dice
+    const place = dice.below(this.#keys.length)
+    if (this.#keys[place]!.operations >= OPERATIONS_PER_KEY) this.#keys[place] = this.#newKey()
+    const key = this.#keys[place]!
+    key.operations++
+    const what = dice.below(3)
+    if (what === 0) return { op: 'read', key: key.name }
+    const value = ++this.#lastValue
+    if (what === 1 || key.seen.length === 0) return { op: 'write', key: key.name, value }
+    const expected = dice.chance(WELL_INFORMED) ? key.seen.at(-1)! : dice.pick(key.seen)
+    return { op: 'cas', key: key.name, expected, value }
+  }
+
+  #newKey(): Key {
+    return { name: `k${this.#keyCount++}`, seen: [], operations: 0 }
+  }
+
+  async #one(client: Client, operation: Operation): Promise<Reply> {
+    const process = client.id
+    this.#recorder.invoke(process, operation)
+    const reply = await client.ask(bodyOf(operation))
+    const type = reply?.type
+    if (type === 'read_ok') {
+      this.#recorder.ok(process, { value: reply!.value as number })
+      this.#saw(operation.key, reply!.value as number)
+    } else if (type === 'write_ok' || type === 'cas_ok') {
+      this.#recorder.ok(process, { succeeded: true })
+      if (operation.op !== 'read') this.#saw(operation.key, operation.value)
+    } else if (this.answers.has(reply?.code)) {
+      this.#recorder.ok(process, operation.op === 'read' ? { value: null } : { succeeded: false })
+    } else if (type === 'error' && DEFINITE.has(reply!.code)) {
+      this.#recorder.fail(process, JSON.stringify(reply!.text))
+    } else {
+      this.#recorder.info(process, reply === undefined ? 'no reply' : JSON.stringify(reply.text))
+    }
+    return reply
+  }
+
+  #saw(name: string, value: number): void {
+    this.#keys.find((key) => key.name === name)?.seen.push(value)
+  }
+}
+
+function bodyOf(operation: Operation): Body {
+  const { op: type, key } = operation
+  if (operation.op === 'read') return { type, key }
+  if (operation.op === 'write') return { type, key, value: operation.value }
+  return { type, key, from: operation.expected, to: operation.value }
+}

@@ -1,0 +1,86 @@
+import { tmpdir } from 'node:os'
+import { Command, InvalidArgumentError } from 'commander'
+import { missing } from '../../bench/etcd/preconditions.ts'
+import { Campaign, type CampaignOptions } from './campaign.ts'
+import { NodeCgroups } from './cgroups.ts'
+import { SCENARIOS } from './scenarios.ts'
+import { problemsOf, type Result, tableOf } from './verdict.ts'
+
+function positive(text: string): number {
+  const number = Number(text)
+  if (!Number.isFinite(number) || number <= 0) throw new InvalidArgumentError('It must be a positive number.')
+  return number
+}
+
+function canCreateCgroups(bytes: number): boolean {
+  try {
+    using probe = new NodeCgroups(bytes)
+    probe.confine('probe', [])
+    return true
+  } catch (error) {
+    console.log(`cannot create a memory cgroup: ${(error as Error).message}`)
+    return false
+  }
+}
+
+const program = new Command('npm run overload --')
+  .description(
+    'Runs a well-behaved client beside one heavy client after another, on nodes with limited memory.',
+  )
+  .option('--etcd', 'run against etcd, on the PATH or in ETCD, and only report', false)
+  .option('--only <names>', 'run the scenarios whose names contain one of these, separated by commas')
+  .option('--seconds <seconds>', 'duration of a flood', positive, 20)
+  .option('--scale <factor>', 'multiply the numbers of keys, watches and calls in flight', positive, 1)
+  .option('--follower', 'connect to a follower; the library still finds the leader', false)
+  .option('--memory <MiB>', 'memory limit per node', positive, 512)
+  .option('--no-cgroup', 'only sample memory, as when no cgroup can be created')
+  .option('--no-latency-check', 'report latencies without failing on them, for a shared machine')
+  .addHelpText(
+    'after',
+    `\nScenarios:\n${SCENARIOS.map(({ name, title }) => `  ${name.padEnd(21)}${title}`).join('\n')}`,
+  )
+const flags = program
+  .parse()
+  .opts<CampaignOptions & { readonly only?: string; readonly latencyCheck: boolean }>()
+const chosen = SCENARIOS.filter(({ name }) =>
+  (flags.only ?? '').split(',').some((part) => name.includes(part)),
+)
+if (chosen.length === 0) program.error(`no scenario matches "${flags.only}"; see --help`)
+if (process.platform !== 'linux') program.error('this campaign needs Linux')
+const obstacle = flags.etcd ? await missing(tmpdir(), ['etcd']) : undefined
+if (obstacle !== undefined) program.error(obstacle)
+
+const options = { ...flags, cgroup: flags.cgroup && canCreateCgroups(flags.memory * 2 ** 20) }
+if (!options.cgroup) console.log('######## NO REAL MEMORY LIMIT: memory is only sampled ########')
+const interruption = new AbortController()
+for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => interruption.abort())
+const say = (text: string): void => console.log(`[${Math.round(process.uptime())} s] ${text}`)
+
+const rows: [title: string, result: Result][] = []
+let failed = 0
+{
+  await using campaign = new Campaign(options, interruption.signal, say)
+  for (const scenario of chosen) {
+    if (options.etcd && scenario.needsLibrary) continue
+    const result = await campaign.run(scenario)
+    if (interruption.signal.aborted) break
+    rows.push([scenario.title, result])
+    const problems = problemsOf(result, options.memory, flags.latencyCheck)
+    if (problems.length === 0) say(`passed: ${scenario.name}`)
+    else {
+      failed++
+      console.log(`failed: overload, ${scenario.name}: ${problems.join(', ')}`)
+      for (const { errors } of result.clients)
+        if (errors.length > 0) console.log(`  first error: ${errors[0]}`)
+    }
+  }
+}
+
+console.log(
+  `\n${options.etcd ? 'etcd' : 'Balsa'} at ${options.follower ? 'a follower' : 'the leader'}, scale ${options.scale}, ` +
+    `${options.memory} MiB per node (${options.cgroup ? 'cgroup' : 'NOT ENFORCED'}). ` +
+    "p99 is the worst of the well-behaved client's puts, gets and watch events.\n",
+)
+console.log(`${tableOf(rows, options.memory)}\n`)
+console.log(`${rows.length - failed} passed, ${failed} failed, ${chosen.length - rows.length} skipped`)
+process.exitCode = interruption.signal.aborted || (failed > 0 && !options.etcd) ? 1 : 0

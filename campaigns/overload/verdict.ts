@@ -1,0 +1,76 @@
+import type { Api } from '../../bench/etcd/system.ts'
+import { percentileOf } from '../../bench/statistics.ts'
+
+/** What a well-behaved client saw. */
+export interface Observations {
+  readonly api: Api
+  /** In milliseconds. A watch's latency runs from sending a put to receiving its event. */
+  readonly latencies: Readonly<Record<'put' | 'get' | 'watch', readonly number[]>>
+  readonly errors: readonly string[]
+  readonly isLeaseLost: boolean
+}
+
+/** What happened in one scenario. */
+export interface Result {
+  readonly clients: readonly Observations[]
+  readonly deaths: readonly string[]
+  readonly hasLeaderChanged: boolean
+  /** The highest sample of any node's anonymous resident memory. */
+  readonly peakMiB: number
+  readonly heavy?: { readonly outcome: string; readonly seconds: number } | undefined
+  /** Why the scenario did not run to its end. */
+  readonly failure?: string | undefined
+}
+
+const MAX_P99_MS = 100
+const API_NAMES = Object.freeze({ balsa: 'library', etcd: 'etcd API' })
+
+/** Why a scenario failed; empty if it passed. */
+export function problemsOf(result: Result, limitMiB: number, checksLatency = true): string[] {
+  const problems = [...result.deaths]
+  if (result.failure !== undefined) problems.push(result.failure)
+  if (result.hasLeaderChanged) problems.push('leader changed')
+  if (result.peakMiB > limitMiB) problems.push(`memory above ${limitMiB} MiB`)
+  for (const client of result.clients) {
+    const name = API_NAMES[client.api]
+    if (client.isLeaseLost) problems.push(`${name} lost its lease`)
+    if (client.errors.length > 0) problems.push(`${name} had ${client.errors.length} errors`)
+    for (const [kind, latencies] of Object.entries(client.latencies)) {
+      if (latencies.length === 0) problems.push(`${name} measured no ${kind}`)
+    }
+    if (checksLatency && worstP99(client) >= MAX_P99_MS) problems.push(`${name} too slow`)
+  }
+  return problems
+}
+
+/** A Markdown table with one row per scenario. */
+export function tableOf(
+  rows: readonly (readonly [title: string, result: Result])[],
+  limitMiB: number,
+): string {
+  const apis = (['balsa', 'etcd'] as const).filter((api) =>
+    rows.some(([, { clients }]) => clients.some((client) => client.api === api)),
+  )
+  const columns = apis.map((api) => `p99, ${API_NAMES[api]} (ms)`)
+  const header = ['Heavy client', 'Its outcome', 'Its time (s)', ...columns, 'Peak memory (MiB)', 'Result']
+  const body = rows.map(([title, result]) => [
+    title,
+    result.heavy?.outcome ?? '',
+    result.heavy?.seconds.toFixed(1) ?? '',
+    ...apis.map((api) => {
+      const client = result.clients.find((each) => each.api === api)
+      return client ? worstP99(client).toFixed(0) : ''
+    }),
+    result.peakMiB.toFixed(0),
+    problemsOf(result, limitMiB).join(', ') || 'passed',
+  ])
+  return [header, header.map(() => '---'), ...body]
+    .map((cells) => `| ${cells.map((cell) => cell.replace(/[|\s]+/g, ' ')).join(' | ')} |`)
+    .join('\n')
+}
+
+/** Per kind of call, so that fast gets cannot hide slow puts. */
+function worstP99({ latencies }: Observations): number {
+  const measured = Object.values(latencies).filter((each) => each.length > 0)
+  return Math.max(0, ...measured.map((each) => percentileOf(Float64Array.from(each).sort(), 99)))
+}

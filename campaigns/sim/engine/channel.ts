@@ -1,0 +1,39 @@
+import type { Dial, MessageStream, StreamStatus } from '../../../src/rpc/message-stream.ts'
+import { status } from '../../../src/rpc/status.ts'
+import type { PeerChannel } from '../../../src/services/peer-channels.ts'
+import { callOver } from './unary.ts'
+
+const CLOSED: StreamStatus = Object.freeze({ code: status.UNAVAILABLE, details: 'the channel was closed' })
+
+/** A channel to a peer over the simulated network. */
+export function simulatedChannel(dial: Dial, address: string): PeerChannel {
+  /** The streams and calls in progress, each with what reports its failure. */
+  const open = new Map<Pick<MessageStream, 'abort'>, () => void>()
+  return {
+    address,
+    stream(path, listener) {
+      const stream = dial(address, path, {
+        message: (bytes) => listener.message(bytes),
+        left: (bytes) => listener.left?.(bytes),
+        closed: (why) => open.delete(stream) && listener.closed(why),
+      })
+      open.set(stream, () => listener.closed(CLOSED))
+      return stream
+    },
+    call(path, request, _timeoutMs, listener, headers = []) {
+      const call = callOver(dial, address, path, request, headers, {
+        answered: (response, trailers) => open.delete(call) && listener.answered(response, trailers),
+        failed: (why, trailers) => open.delete(call) && listener.failed(why, trailers),
+      })
+      open.set(call, () => listener.failed(CLOSED, undefined))
+      return { abort: () => open.delete(call) && call.abort() }
+    },
+    close() {
+      for (const [stream, closed] of [...open]) {
+        if (!open.delete(stream)) continue
+        stream.abort()
+        closed()
+      }
+    },
+  }
+}

@@ -1,0 +1,426 @@
+import { EntryKind, type LogEntry } from '../../src/raft/types.ts'
+import type { ApplyResult } from '../../src/kv/types.ts'
+import { decodeCommand } from '../../src/wire/command.ts'
+import { decodeExpiry } from '../../src/wire/expiry.ts'
+import { decodeRecovery } from '../../src/wire/fast-writes.ts'
+import type { Put, Step, Expiry, KeyRecord, Operation } from '../../src/wire/types.ts'
+import { LeasedKeys } from './leased-keys.ts'
+import type { LedgerChange, LedgerPosition, Version } from './ledger-types.ts'
+import { PromisedWrites } from './promised-writes.ts'
+import type { StoredChange } from './stored.ts'
+import type { Answer, Asked, Seen } from './workload/operation.ts'
+
+/** Stands for the fast writes that a new leader brought back. They share a revision. */
+const RECOVERED = 'recovered'
+
+/**
+ * What the committed log means, worked out anew from its commands: which write made which revision, and what
+ * each key held at each of them. Every answer that a client gets is held to it at once: revisions tell an order
+ * of all operations, so an answer that does not fit shows without a search.
+ */
+export class Ledger {
+  readonly #broken: (rule: string, what: string) => void
+  readonly #changed: (change: LedgerChange) => void
+  /** The first write is at revision 2. */
+  readonly #writes: (Operation | typeof RECOVERED | undefined)[] = [undefined, undefined]
+  readonly #versions = new Map<string, Version[]>()
+  /** The changes of each revision, in their order. */
+  readonly #changes: LedgerChange[][] = []
+  /** Commands that had an effect, by session and sequence, and all commands without a session, by the value that they put. */
+  readonly #executed = new Set<string>()
+  /** Values that were ever written, and values whose write was refused: no value may be in both. */
+  readonly #stored = new Set<string>()
+  readonly #refused = new Set<string>()
+  /** Every session that was opened, in order. */
+  readonly sessions: number[] = []
+  readonly leased = new LeasedKeys()
+  readonly promised: PromisedWrites
+  #lastIndex = 0
+  /** The newest revision that an answer showed. Whatever is asked from now on must not show an older one. */
+  #seen = 0
+  #compacted = 0
+
+  /** @param changed is told of each change of a key, in order */
+  constructor(
+    broken: (rule: string, what: string) => void,
+    changed: (change: LedgerChange) => void = () => {},
+  ) {
+    this.#broken = broken
+    this.#changed = changed
+    this.promised = new PromisedWrites(broken)
+  }
+
+  /** The last revision applied. */
+  get revision(): number {
+    return this.#writes.length - 1
+  }
+
+  /** What the answer to what is asked now has to show. */
+  get now(): LedgerPosition {
+    return { revision: this.#seen, compacted: this.#compacted, promised: this.promised.open }
+  }
+
+  /** The last change of a key that was applied. */
+  newestOf(key: string): Version | undefined {
+    return this.#versions.get(key)?.at(-1)
+  }
+
+  /** The changes of a revision that was applied, in their order. */
+  changesOf(revision: number): readonly LedgerChange[] {
+    return this.#changes[revision] ?? []
+  }
+
+  /**
+   * Some node applied an entry; the first time counts.
+   *
+   * @param present what the node has under a key since
+   */
+  applied(
+    entry: LogEntry,
+    result: ApplyResult,
+    present: (key: Uint8Array) => KeyRecord | undefined = () => undefined,
+  ): void {
+    if (entry.index <= this.#lastIndex) return
+    this.#lastIndex = entry.index
+    if (!('code' in result) && result.session !== 0) this.sessions.push(result.session)
+    if ('code' in result) return
+    if (entry.kind === EntryKind.Expiry && result.revision > this.revision) {
+      this.#writes.push(undefined)
+      this.#end(decodeExpiry(entry.data))
+    }
+    if (entry.kind === EntryKind.Recovery && result.revision > this.revision) this.#recover(entry, present)
+    if (entry.kind !== EntryKind.Command) return
+    const { session, sequence, operation } = decodeCommand(entry.data)
+    const value = session === 0 ? firstValueOf(operation) : undefined
+    if (value !== undefined) this.#execute(Buffer.from(value).toString(), entry.index)
+    if (result.lease !== undefined) this.leased.granted(result.lease, entry.index)
+    if (operation.type === 'compact' && operation.revision <= this.revision)
+      this.#compacted = Math.max(this.#compacted, operation.revision)
+    if (result.revision <= this.revision || operation.type === 'compact') return
+    if (session !== 0) this.#execute(`${session}/${sequence}`, entry.index)
+    this.#writes.push(operation)
+    const revision = this.revision
+    if (operation.type === 'putMany') {
+      for (const { key, value } of operation.puts) this.#put(key, revision, value)
+    } else if (operation.type === 'revokeLease') {
+      this.#end({ leases: [operation.lease], decidedAt: entry.index })
+    } else if (operation.type === 'transaction') {
+      for (const step of result.succeeded ? operation.then : operation.otherwise) this.#take(step, revision)
+    } else if (operation.type === 'delete') {
+      this.#put(operation.key, revision, undefined)
+    } else if (operation.type === 'put' || operation.type === 'cas') {
+      this.#put(operation.key, revision, operation.type === 'put' ? operation.value : operation.newValue)
+      this.leased.changed(Buffer.from(operation.key).toString(), result.lease ?? operation.lease)
+    }
+  }
+
+  #execute(identity: string, index: number): void {
+    if (this.#executed.has(identity))
+      this.#broken('applied once', `write ${identity} is applied again at ${index}`)
+    this.#executed.add(identity)
+  }
+
+  /** The sessions decide which of these writes are new. Those have left their mark. */
+  #recover({ data, index }: LogEntry, present: (key: Uint8Array) => KeyRecord | undefined): void {
+    this.#writes.push(RECOVERED)
+    const { revision } = this
+    for (const { session, sequence, operation } of decodeRecovery(data)) {
+      const identity = `${session}/${sequence}`
+      if (this.#executed.has(identity)) continue
+      if (operation.type === 'delete') {
+        const isGone = present(operation.key) === undefined
+        const last = this.#versions.get(Buffer.from(operation.key).toString())?.at(-1)
+        if (!isGone || last?.value === undefined) continue
+        this.#put(operation.key, revision, undefined)
+      } else {
+        const puts = operation.type === 'putMany' ? operation.puts : [operation as Put]
+        if (puts.some(({ key }) => present(key)?.modRevision !== revision)) continue
+        for (const { key, value } of puts) this.#put(key, revision, value)
+      }
+      this.#execute(identity, index)
+      this.promised.count('brought back by a new leader')
+    }
+  }
+
+  /** A client counts a fast write as done. */
+  counted(asked: Asked, { revision }: LedgerPosition): void {
+    for (const [key, value] of effectsOf(asked))
+      if (value !== undefined) this.#seen = Math.max(this.#seen, this.promised.promised(key, value, revision))
+  }
+
+  /**
+   * A client was answered. `before` is what `now` was when it asked; a stale read may show less, but never what
+   * never was.
+   */
+  answered(asked: Asked, answer: Answer, before: LedgerPosition): void {
+    const { revision } = answer
+    const seenBefore = before.revision
+    const what = (): string => `${JSON.stringify(asked)} → ${JSON.stringify(answer)}`
+    if (asked.type === 'get' && asked.revision !== undefined) {
+      const problem = this.#pastProblem(asked, answer, before)
+      if (problem !== undefined) this.#broken('history', `${what()}: ${problem}`)
+      return
+    }
+    if (revision > this.revision) {
+      this.#broken('acknowledged writes', `${what()}: nobody has applied that revision`)
+      return
+    }
+    const effective = isEffective(asked, answer)
+    if (
+      !(asked.type === 'get' && asked.stale) &&
+      (effective ? revision <= seenBefore : revision < seenBefore)
+    ) {
+      this.#broken('real-time order', `${what()}: revision ${seenBefore} had been seen before it was asked`)
+    }
+    for (const [key, value] of before.promised) {
+      if (!readsNewest(asked, key)) continue
+      this.promised.count('awaited by a read')
+      if ((this.promised.revisionOf(value) ?? Infinity) > revision)
+        this.#broken('real-time order', `${what()}: the fast write of ${value} was acknowledged before`)
+    }
+    const problem = effective ? this.#writeProblem(asked, answer) : this.#readProblem(asked, answer)
+    if (problem !== undefined) this.#broken('acknowledged writes', `${what()}: ${problem}`)
+    this.#seen = Math.max(this.#seen, asked.type === 'get' && asked.stale ? 0 : revision)
+  }
+
+  /** A client was told that what it asked for was certainly not done. */
+  refused(asked: Asked, code: string): void {
+    // A scan may last longer than its revision is kept.
+    if (asked.type === 'scan') return
+    if (code === 'COMPACTED' && !(asked.type === 'get' && (asked.revision ?? Infinity) < this.#compacted))
+      this.#broken('history', `${JSON.stringify(asked)} is refused: ${this.#compacted} can be read`)
+    if (code === 'INVALID_ARGUMENT' && !(asked.type === 'get' && asked.stale))
+      this.#broken('history', `${JSON.stringify(asked)} is in the future, which was seen before`)
+    for (const [key, value] of effectsOf(asked)) {
+      if (value === undefined) continue
+      this.#refused.add(value)
+      if (this.#stored.has(value)) this.#broken('no false failure', `${key} = ${value} was refused, and done`)
+    }
+  }
+
+  /**
+   * What is wrong with the changes that a state on disk holds, as of its revision: every version of a key that can be read
+   * must be there. Of a key that was deleted before the compaction, an older change must not be the newest.
+   */
+  storedProblem(
+    stored: readonly StoredChange[],
+    revision: number,
+    compactedRevision: number,
+  ): string | undefined {
+    const found = new Map<string, StoredChange>()
+    /** The newest change of each key up to the compaction. */
+    const newest = new Map<string, number>()
+    for (const change of stored) {
+      found.set(`${change.revision} ${change.key}`, change)
+      if (change.revision <= compactedRevision)
+        newest.set(change.key, Math.max(newest.get(change.key) ?? 0, change.revision))
+    }
+    for (const [key, versions] of this.#versions) {
+      const base = this.#versionAt(key, compactedRevision)
+      const kept = newest.get(key)
+      // An older deletion is as good as the newest one.
+      const isBack = kept !== undefined && found.get(`${kept} ${key}`)!.value !== undefined
+      if (base?.value === undefined && isBack)
+        return `${key} is back: it was deleted, and the newest change before is of revision ${kept}`
+      for (const version of versions) {
+        const isReadable = version === base ? base.value !== undefined : version.revision > compactedRevision
+        if (!isReadable || version.revision > revision) continue
+        const change = found.get(`${version.revision} ${key}`)
+        if (change === undefined) return `${key} of revision ${version.revision} is missing`
+        const isDeletion = version.value === undefined
+        const isSame =
+          change.value === version.value &&
+          change.createRevision === (isDeletion ? 0 : version.createRevision) &&
+          change.version === (isDeletion ? 0 : version.version)
+        if (!isSame) return `${key} of revision ${version.revision} is ${JSON.stringify(change)}`
+      }
+    }
+    return undefined
+  }
+
+  /** Leases have ended at the newest revision, and their keys go. */
+  #end(expiry: Expiry): void {
+    for (const key of this.leased.endedBy(expiry)) this.#put(Buffer.from(key), this.revision, undefined)
+  }
+
+  #take(step: Step, revision: number): void {
+    if (step.type === 'put') this.#put(step.key, revision, step.value)
+    if (step.type !== 'delete') return
+    const { from, to } = step
+    for (const name of [...this.#versions.keys()].sort()) {
+      const key = Buffer.from(name)
+      const isInRange = Buffer.compare(key, from) >= 0 && (to === undefined || Buffer.compare(key, to) < 0)
+      if (isInRange && this.#versions.get(name)!.at(-1)?.value !== undefined)
+        this.#put(key, revision, undefined)
+    }
+  }
+
+  #put(key: Uint8Array, revision: number, value: Uint8Array | undefined): void {
+    const name = Buffer.from(key).toString()
+    const versions = this.#versions.get(name)
+    const last = versions?.at(-1)
+    const version = {
+      revision,
+      value: value === undefined ? undefined : Buffer.from(value).toString(),
+      createRevision: last?.value === undefined ? revision : last.createRevision,
+      version: last?.value === undefined ? 1 : last.version + 1,
+    }
+    if (version.value !== undefined) {
+      this.#stored.add(version.value)
+      this.#seen = Math.max(this.#seen, this.promised.applied(version.value, revision))
+      if (this.#refused.has(version.value)) {
+        this.#broken('no false failure', `${name} = ${version.value} had been refused, and is done`)
+      }
+    }
+    this.leased.changed(name)
+    if (versions === undefined) this.#versions.set(name, [version])
+    else versions.push(version)
+    const change = { key: name, before: last, now: version }
+    if (this.#changes[revision] === undefined) this.#changes[revision] = [change]
+    else this.#changes[revision].push(change)
+    this.#changed(change)
+  }
+
+  #versionAt(key: string, revision: number): Version | undefined {
+    const versions = this.#versions.get(key) ?? []
+    let low = 0
+    let high = versions.length
+    while (low < high) {
+      const middle = (low + high) >> 1
+      if (versions[middle]!.revision <= revision) low = middle + 1
+      else high = middle
+    }
+    return versions[low - 1]
+  }
+
+  /** The write stands at its revision, as it was asked for. */
+  #writeProblem(asked: Asked, answer: Answer): string | undefined {
+    const { revision } = answer
+    const operation = this.#writes[revision]!
+    if (operation !== RECOVERED && operation.type !== asked.type)
+      return `revision ${revision} is a ${operation.type}`
+    if (asked.type === 'transaction') {
+      const deleted = this.#deletedAt(asked.prefix, revision)
+      const { deleted: told = [], keys: left = [] } = answer
+      if (left.length > 0 || told.join() !== deleted.join())
+        return `it deleted ${deleted.join()}, not ${told.join()}; left: ${left.join()}`
+    }
+    for (const [key, value] of effectsOf(asked)) {
+      const version = this.#versionAt(key, revision)
+      if (version?.revision !== revision || version.value !== value) {
+        return `at revision ${revision} ${key} is ${version?.value}`
+      }
+    }
+    if ((asked.type === 'put' && !asked.withoutPrevious) || asked.type === 'delete' || asked.type === 'cas') {
+      const problem = this.#difference(asked.key, revision - 1, answer.previous)
+      if (problem !== undefined) return `it replaced something else: ${problem}`
+    }
+    if (asked.type !== 'cas' && asked.type !== 'transaction') return undefined
+    const before = this.#versionAt(asked.key, revision - 1)
+    return this.#holds(asked, before) ? undefined : `the condition did not hold: it was ${before?.value}`
+  }
+
+  /** The keys with a prefix that were deleted at a revision, in their order. */
+  #deletedAt(prefix: string, revision: number): string[] {
+    const deleted = [...this.#versions.keys()].filter((key) => {
+      const version = key.startsWith(prefix) ? this.#versionAt(key, revision) : undefined
+      return version?.revision === revision && version.value === undefined
+    })
+    return deleted.sort()
+  }
+
+  /** A read of the past shows it, and none that had been given up. */
+  #pastProblem(
+    asked: Extract<Asked, { type: 'get' }>,
+    answer: Answer,
+    before: LedgerPosition,
+  ): string | undefined {
+    if (answer.revision !== asked.revision) return 'another revision was asked for'
+    if (!asked.stale && answer.revision < before.compacted) return `it was compacted to ${before.compacted}`
+    return this.#readProblem(asked, answer)
+  }
+
+  /** What was read, or what a condition was found not to hold against, was there at that revision. */
+  #readProblem(asked: Asked, { revision, entries, keys, current }: Answer): string | undefined {
+    const differs = (key: string, seen: Seen | undefined) => this.#difference(key, revision, seen)
+    switch (asked.type) {
+      case 'get':
+        return asked.keys.map((key, i) => differs(key, entries?.[i])).find((problem) => problem !== undefined)
+      case 'scan': {
+        const there = [...this.#versions.keys()]
+          .filter(
+            (key) => key.startsWith(asked.prefix) && this.#versionAt(key, revision)?.value !== undefined,
+          )
+          .sort()
+        if (there.join() !== keys?.join()) return `at revision ${revision} there are ${there.join()}`
+        return there.map((key, i) => differs(key, entries?.[i])).find((problem) => problem !== undefined)
+      }
+      case 'delete':
+        return differs(asked.key, undefined)
+      case 'transaction':
+      case 'cas':
+        if (this.#holds(asked, this.#versionAt(asked.key, revision))) return 'the condition held'
+        return differs(asked.key, current)
+      default:
+        return undefined
+    }
+  }
+
+  #difference(key: string, revision: number, seen: Seen | undefined): string | undefined {
+    const version = this.#versionAt(key, revision)
+    const same =
+      version?.value === seen?.value &&
+      (seen === undefined ||
+        (seen.modRevision === version?.revision &&
+          seen.createRevision === version.createRevision &&
+          seen.version === version.version))
+    return same ? undefined : `at revision ${revision} ${key} is ${version?.value}`
+  }
+
+  #holds(
+    { expected }: Extract<Asked, { type: 'cas' | 'transaction' }>,
+    version: Version | undefined,
+  ): boolean {
+    if ('absent' in expected) return version?.value === undefined
+    if (version?.value === undefined) return false
+    return 'value' in expected ? version.value === expected.value : version.revision === expected.modRevision
+  }
+}
+
+/** True for a linearizable read that includes this key. */
+function readsNewest(asked: Asked, key: string): boolean {
+  if (asked.type === 'scan') return key.startsWith(asked.prefix)
+  return asked.type === 'get' && !asked.stale && asked.keys.includes(key)
+}
+
+/** Values are unique, so this identifies a write without a session, even one whose condition does not hold. */
+function firstValueOf(operation: Operation): Uint8Array | undefined {
+  if (operation.type === 'put') return operation.value
+  if (operation.type === 'putMany') return operation.puts[0]?.value
+  if (operation.type === 'transaction') return operation.then.find((step) => step.type === 'put')?.value
+  return undefined
+}
+
+/** Whether it changed something. */
+function isEffective(asked: Asked, answer: Answer): boolean {
+  if (asked.type === 'get') return false
+  return asked.type === 'put' || asked.type === 'putMany' || answer.succeeded === true
+}
+
+/** The keys that an operation writes, with their values; undefined for a deletion. */
+export function effectsOf(asked: Asked): [string, string | undefined][] {
+  switch (asked.type) {
+    case 'put':
+    case 'cas':
+    case 'transaction':
+      return [[asked.key, asked.value]]
+    case 'putMany':
+      return [...asked.puts]
+    case 'delete':
+      return [[asked.key, undefined]]
+    case 'compact':
+    case 'scan':
+    case 'get':
+      return []
+  }
+}

@@ -1,0 +1,205 @@
+import type { BalsaClient } from '../../../src/client/client.ts'
+import type { Lock } from '../../../src/client/locks.ts'
+import { BalsaError, type ErrorCode } from '../../../src/errors.ts'
+import { Dice } from '../engine/dice.ts'
+import { Process } from '../engine/process.ts'
+import { clockRateOf } from '../plan.ts'
+import { libraryIn } from '../workload/library.ts'
+import { LONGEST_TTL_MS } from '../workload/lease-holder.ts'
+import type { World } from '../world.ts'
+import type { Grant, WatchedLock } from './watched-lock.ts'
+
+/** While things go wrong, a lock is held for about this long, in milliseconds. */
+const HOLD_MS = 1500
+/** Somebody who waits gives up after about this long then, in milliseconds. */
+const PATIENCE_MS = 6000
+
+/** The time between two writes under a lock, in milliseconds. */
+const WRITE_EVERY_MS = 200
+
+/** All other errors mean that the library did something wrong. */
+const EXCUSABLE: readonly ErrorCode[] = [
+  'ABORTED',
+  'OUTCOME_UNKNOWN',
+  'RESOURCE_EXHAUSTED',
+  'SESSION_EXPIRED',
+  'TIMEOUT',
+  'UNAVAILABLE',
+]
+
+/**
+ * Takes locks with the client library, one after the other, and writes under them. Then it lets go of them, or its process dies. It
+ * tells each lock what it was told.
+ */
+export class LockTaker {
+  readonly name: string
+  readonly #world: World
+  readonly #dice: Dice
+  #process: Process
+  #client: BalsaClient
+  /** The locks that it has yet to get when all is well again. */
+  readonly #wanted = new Set<WatchedLock>()
+  #isTakingTurns = false
+  #over = false
+
+  constructor(world: World, name: string) {
+    this.name = name
+    this.#world = world
+    this.#dice = Dice.of(world.plan.seed, `lock taker ${name}`)
+    ;[this.#process, this.#client] = this.#newLife()
+  }
+
+  begin(): void {
+    this.#isTakingTurns = true
+    void this.#takeTurns()
+  }
+
+  pause(): void {
+    this.#process.pause()
+  }
+
+  resume(): void {
+    this.#process.resume()
+  }
+
+  /** Nothing goes wrong any more: takes each lock once more. */
+  heal(): void {
+    this.resume()
+    if (!this.#process.alive) this.#restart()
+    this.#over = true
+    for (const lock of this.#world.locks) {
+      this.#wanted.add(lock)
+      void this.#takeAtLast(lock)
+    }
+  }
+
+  /** True once it has got all locks since nothing goes wrong any more, and let go of them. */
+  get isServed(): boolean {
+    return !this.#isTakingTurns && this.#wanted.size === 0
+  }
+
+  /** Lets go of everything. */
+  end(): void {
+    void this.#client.close()
+  }
+
+  /** The process stops for a while. When it goes on, it has yet to hear that it has lost the lock. */
+  #stall(): Promise<void> {
+    this.#count('pauses')
+    this.pause()
+    this.#world.events.after(this.#dice.exponential(LONGEST_TTL_MS), () => this.resume())
+    return this.#sleep(0)
+  }
+
+  #newLife(): [Process, BalsaClient] {
+    const { events, plan, ids } = this.#world
+    const process = new Process(this.name, events)
+    process.clock.setRate(clockRateOf(plan, this.name))
+    return [process, libraryIn(process, this.#world, ids, this.#dice)]
+  }
+
+  #restart(): void {
+    if (this.#process.alive) return
+    ;[this.#process, this.#client] = this.#newLife()
+    this.begin()
+  }
+
+  /** The process dies, and nobody takes leave of anybody. */
+  #die(): void {
+    this.#count('holders dead')
+    this.#process.kill()
+    this.#world.network.died(this.#process, this.#dice.chance(0.3))
+    this.#world.events.after(this.#dice.exponential(1000), () => this.#restart())
+  }
+
+  async #takeTurns(): Promise<void> {
+    while (!this.#over) {
+      await this.#take(this.#dice.pick(this.#world.locks))
+      await this.#sleep(this.#dice.exponential(300))
+    }
+    this.#isTakingTurns = false
+  }
+
+  async #takeAtLast(wanted: WatchedLock): Promise<void> {
+    while (!(await this.#take(wanted))) await this.#sleep(100)
+    this.#wanted.delete(wanted)
+  }
+
+  /** Waits for a lock, and works under it. False if it could not be had. */
+  async #take(wanted: WatchedLock): Promise<boolean> {
+    const patience = new AbortController()
+    const giveUp = (): void => {
+      if (this.#world.isTroubled) patience.abort()
+    }
+    const timer = this.#process.clock.after(this.#dice.exponential(PATIENCE_MS), giveUp)
+    const ttlMs = Math.round(this.#dice.between(1000, LONGEST_TTL_MS))
+    try {
+      const lock = await this.#client.lock(wanted.name, { ttlMs, signal: patience.signal })
+      timer.cancel()
+      await this.#workUnder(lock, wanted)
+      await this.#letGo(lock)
+      return true
+    } catch (error) {
+      timer.cancel()
+      this.#failed(error)
+      return false
+    }
+  }
+
+  async #workUnder({ key, token, signal }: Lock, lock: WatchedLock): Promise<void> {
+    const grant: Grant = { holder: this.name, process: this.#process, key, token, signal }
+    this.#count('granted')
+    this.#world.trace.note(this.name, () => `has ${lock.name} with the token ${token}`)
+    lock.granted(grant)
+    const { clock } = this.#process
+    const end = clock.now() + this.#dice.exponential(HOLD_MS)
+    do {
+      if (this.#world.isTroubled && this.#dice.chance(0.03)) await this.#stall()
+      lock.writeOutside(grant)
+      await this.#write(lock, grant)
+      await this.#sleep(this.#dice.exponential(WRITE_EVERY_MS))
+    } while (this.#world.isTroubled && clock.now() < end && !signal.aborted)
+    if (!signal.aborted) return
+    const { code, message } = signal.reason as BalsaError
+    this.#count(`lost ${code}`)
+    this.#world.trace.note(this.name, () => `has lost ${lock.name}: ${message}`)
+    if (code === 'ABORTED') lock.deposed(grant)
+  }
+
+  /** Writes to Balsa. This counts only while the lock is held. */
+  async #write(lock: WatchedLock, grant: Grant): Promise<void> {
+    const { key, token } = grant
+    try {
+      const { succeeded } = await this.#client.transaction({
+        if: [{ key, createRevision: token }],
+        then: [{ put: lock.guarded, value: `${token}` }],
+      })
+      lock.answered(grant, succeeded)
+      this.#count(succeeded ? 'writes' : 'late writes refused')
+    } catch (error) {
+      this.#failed(error)
+    }
+  }
+
+  async #letGo(lock: Lock): Promise<void> {
+    if (!this.#world.isTroubled || this.#dice.chance(0.7)) return lock.release()
+    this.#die()
+    // Nothing goes on in a dead process.
+    return this.#sleep(0)
+  }
+
+  #failed(error: unknown): void {
+    if (!(error instanceof BalsaError)) throw error
+    if (!EXCUSABLE.includes(error.code)) this.#world.broken('locks', `${this.name}: ${String(error)}`)
+    this.#count(`failed ${error.code}`)
+  }
+
+  #count(what: string): void {
+    const { turns } = this.#world
+    turns.set(what, (turns.get(what) ?? 0) + 1)
+  }
+
+  #sleep(milliseconds: number): Promise<void> {
+    return new Promise((resolve) => this.#process.clock.after(milliseconds, resolve))
+  }
+}

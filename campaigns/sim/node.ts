@@ -1,0 +1,444 @@
+import { pino } from 'pino'
+import { DamagedDataError, DiskError, DiskFullError, OlderCopyError } from '../../src/errors.ts'
+import { decodeFeatureLevel, Level, NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
+import type { ApplyResult, StateMachine } from '../../src/kv/types.ts'
+import { membersOf } from '../../src/raft/configuration.ts'
+import { EntryKind, type LogEntry, type NodeId } from '../../src/raft/types.ts'
+import { resolveConfig, type NodeConfig } from '../../src/config/config.ts'
+import type { Store } from '../../src/replica/store.ts'
+import { loadReplica, type LoadedReplica } from '../../src/replica/loading.ts'
+import { Replica } from '../../src/replica/replica.ts'
+import { FEATURES, FORWARD_FEATURE, READ_INDEX_FEATURE } from '../../src/transport/hello.ts'
+import { StreamTransport } from '../../src/transport/stream-transport.ts'
+import { PeerChannels } from '../../src/services/peer-channels.ts'
+import type { Request } from '../../src/services/request.ts'
+import { decodeExpiry } from '../../src/wire/expiry.ts'
+import { configurationIn } from '../../src/wire/configuration.ts'
+import { forwardMethod } from '../../src/wire/services.ts'
+import { clientAddress, peerAddress } from './engine/addresses.ts'
+import { simulatedChannel } from './engine/channel.ts'
+import { Dice } from './engine/dice.ts'
+import { SimulatedDisk, soundDisk, type Change, type DiskImage } from './engine/disk.ts'
+import { CLIENT_PATIENCE_MS, type Network } from './engine/network.ts'
+import { Process } from './engine/process.ts'
+import type { Invariants } from './invariants.ts'
+import { clockRateOf, type Plan } from './plan.ts'
+import { servicesOf } from './services.ts'
+import type { Stage } from './stage.ts'
+import type { StoredStates } from './stored.ts'
+import { WatchedMachine, WatchedTransport } from './watched.ts'
+
+/** The logger of simulated processes. */
+export const SILENT = pino({ level: 'silent' })
+
+const MiB = 1024 * 1024
+
+const OLD_FEATURES = FEATURES.filter((name) => name !== READ_INDEX_FEATURE && name !== FORWARD_FEATURE)
+
+/** The cluster that a node belongs to, with whoever checks it. */
+export interface NodeHost extends Pick<Stage, 'broken' | 'events' | 'trace'> {
+  readonly plan: Omit<Plan, 'faults'>
+  readonly network: Network
+  readonly ids: readonly NodeId[]
+  readonly invariants?: Invariants
+  readonly stored?: StoredStates
+  /** Called each time that any node has applied an entry. */
+  applied(entry: LogEntry, result: ApplyResult, machine: StateMachine, hash: string): void
+  /** Called for each request that a node's router has completed successfully. */
+  served?(node: SimulatedNode, request: Request): void
+}
+
+/** How a node is installed. */
+export interface NodeSetup {
+  readonly clusterName: string
+  /** The feature level that it knows until it is upgraded, if the plan has an upgrade for it. */
+  readonly oldLevel: number
+  /** The user that every caller is authenticated as. */
+  readonly user: string | undefined
+}
+
+const DEFAULT_SETUP: NodeSetup = Object.freeze({
+  clusterName: 'simulated',
+  oldLevel: Level.First,
+  user: undefined,
+})
+
+/** One machine of the cluster: its disk, and whatever runs on it. */
+export class SimulatedNode {
+  readonly id: NodeId
+  readonly disk: SimulatedDisk
+  readonly #world: NodeHost
+  readonly #user: string | undefined
+  readonly #config: NodeConfig
+  readonly #dice: Dice
+  readonly #names: Dice
+  #process: Process | undefined
+  #replica: Replica | undefined
+  /** The speed of its clock while nothing is wrong with it. */
+  readonly #soundClockRate: number
+  #clockRate: number
+  /** While it runs on an older copy of its disk: the newest. */
+  #newest: DiskImage | undefined
+  /** The requests that its router has taken and not finished. */
+  readonly requests = new Set<Request>()
+  /** How often it was started. */
+  starts = 0
+  /** The highest feature level that the release on it knows. */
+  #knownLevel: number
+
+  constructor(world: NodeHost, id: NodeId, { clusterName, oldLevel, user } = DEFAULT_SETUP) {
+    const { plan, events, trace } = world
+    this.id = id
+    this.#world = world
+    this.#config = configOf(world, id, clusterName)
+    this.#user = user
+    this.#knownLevel = plan.upgrades.has(id) ? oldLevel : NEWEST_LEVEL
+    this.#dice = Dice.of(plan.seed, `node ${id}`)
+    this.#names = Dice.of(plan.seed, `names ${id}`)
+    this.#clockRate = this.#soundClockRate = clockRateOf(plan, id)
+    const temper = soundDisk(plan.syncMs, plan.slowestSyncMs)
+    this.disk = new SimulatedDisk(events, Dice.of(plan.seed, `disk ${id}`), temper, {
+      written: (database, changes, durable) => {
+        trace.wrote(id, database, changes)
+        if (database === 'log' && !this.onOlderCopy) world.invariants?.logWritten(id, changes, durable)
+        world.stored?.written(id, database, changes, this.disk.rows(database))
+      },
+      did: (what) => trace.note(id, () => what),
+      crashed: () => {
+        trace.note(id, () => 'dies at an I/O step')
+        this.crash(this.#ioCrashPower)
+      },
+    })
+  }
+
+  #ioCrashPower = false
+
+  get up(): boolean {
+    return this.#replica !== undefined && this.#process?.alive === true
+  }
+
+  /** Where requests go in; undefined while it is down. */
+  get store(): Store | undefined {
+    return this.up ? this.#replica!.store : undefined
+  }
+
+  get replica(): Replica | undefined {
+    return this.up ? this.#replica : undefined
+  }
+
+  /** Starts it, unless something runs here. */
+  start(): void {
+    if (this.#process?.alive) return
+    const process = new Process(this.id, this.#world.events)
+    this.#process = process
+    process.clock.setRate(this.#clockRate)
+    this.disk.temper.crashIn = this.disk.temper.crashAt = undefined
+    this.starts++
+    this.#world.trace.note(this.id, () => 'starts')
+    this.#boot(process).then(undefined, (error: unknown) => this.#ended(process, error))
+  }
+
+  startIn(milliseconds: number): void {
+    this.#world.events.after(milliseconds, () => this.start())
+  }
+
+  /** The process dies, or with `power` the machine. False: nothing was running. */
+  crash(power: boolean): boolean {
+    const process = this.#process
+    if (process === undefined || !process.alive) return false
+    this.#world.trace.note(this.id, () => (power ? 'loses power' : 'crashes'))
+    this.#die(process, power)
+    return true
+  }
+
+  /** It runs a release that does not know the newest feature level. */
+  get isOld(): boolean {
+    return this.#knownLevel < NEWEST_LEVEL
+  }
+
+  /** From now on it runs the newest release. */
+  upgrade(): void {
+    if (!this.isOld) return
+    this.#world.trace.note(this.id, () => 'is upgraded')
+    this.#knownLevel = NEWEST_LEVEL
+    if (this.crash(false)) this.start()
+  }
+
+  /** It dies so many I/O steps from now. */
+  crashAtIo(steps: number, power: boolean): void {
+    this.#ioCrashPower = power
+    this.disk.temper.crashIn = steps
+  }
+
+  /** It dies while it writes the next batch of that kind. */
+  crashAtWrite(isMeant: (database: string, changes: readonly Change[]) => boolean, power: boolean): void {
+    this.#ioCrashPower = power
+    this.disk.temper.crashAt = isMeant
+  }
+
+  /**
+   * Starts it on an older image of its disk, which a running peer knows to be one: it must take no part, and stop. Then
+   * the newest one is put back.
+   */
+  startOnOlderCopy(image: DiskImage): void {
+    this.#newest = this.disk.image()
+    this.disk.restore(image)
+    this.#world.trace.note(this.id, () => 'has an older copy of its disk')
+    this.start()
+  }
+
+  /** Whether it has an older copy of its disk. */
+  get onOlderCopy(): boolean {
+    return this.#newest !== undefined
+  }
+
+  /** A clean stop, as by SIGTERM: a leader first transfers its leadership. */
+  stop(): void {
+    const { replica } = this
+    this.#world.trace.note(this.id, () => 'is told to stop')
+    void replica?.leadership.drain().then(() => replica.stop())
+  }
+
+  /** It is asked to transfer leadership: to `to`, or to the first that is ready. */
+  transferLeadership(to: NodeId | undefined): void {
+    this.#world.trace.note(this.id, () => `is asked to hand over to ${to ?? 'any other'}`)
+    this.replica?.leadership.begin(to).catch(() => {}) // it does not lead, or nobody took over in time
+  }
+
+  /** False: it is down, or paused already. */
+  pause(): boolean {
+    const process = this.#process
+    if (process === undefined || !process.alive || process.paused) return false
+    this.#world.trace.note(this.id, () => 'is paused')
+    process.pause()
+    return true
+  }
+
+  resume(): void {
+    if (this.#process?.paused !== true) return
+    this.#world.trace.note(this.id, () => 'goes on')
+    this.#process.resume()
+  }
+
+  setClockRate(rate: number): void {
+    this.#world.trace.note(this.id, () => `its clock runs at ${rate.toFixed(2)} times the speed`)
+    this.#clockRate = rate
+    this.#process?.clock.setRate(rate)
+  }
+
+  jumpClock(milliseconds: number): void {
+    this.#world.trace.note(this.id, () => `its clock jumps by ${Math.round(milliseconds)} ms`)
+    this.#process?.clock.jump(milliseconds)
+  }
+
+  /** Nothing is wrong with it any more. */
+  heal(): void {
+    const { temper } = this.disk
+    temper.slowness = 1
+    temper.full = false
+    temper.hangs = false
+    temper.freeBytes = 2 ** 40
+    temper.failNext = undefined
+    temper.crashIn = temper.crashAt = undefined
+    this.setClockRate(this.#soundClockRate)
+    this.resume()
+    this.upgrade()
+    this.start()
+  }
+
+  /** Adds the optional parts of a node to a replica that is about to start. */
+  protected equip?(replica: Replica, process: Process): Promise<void>
+
+  async #boot(process: Process): Promise<void> {
+    const { plan, invariants } = this.#world
+    const loaded = await loadReplica(this.#config, {
+      disk: this.disk.mount(process),
+      clock: process.clock,
+      logger: SILENT,
+      drawIncarnation: () => 1 + this.#dice.below(2 ** 31),
+      limits: plan.limits,
+      tuning: plan.tuning,
+    })
+    if (!this.onOlderCopy) invariants?.started(this.id, loaded.recovered, loaded.machine.applied.index)
+    const dial = this.#world.network.dialer(process, CLIENT_PATIENCE_MS)
+    const channels = new PeerChannels(loaded.members, (address) => simulatedChannel(dial, address))
+    const replica = this.#assemble(process, loaded, channels)
+    await this.equip?.(replica, process)
+    if (!process.alive) return
+    this.#replica = replica
+    await replica.start(peerAddress(this.id))
+    const { network } = this.#world
+    const services = servicesOf({
+      config: this.#config,
+      process,
+      loaded,
+      replica,
+      channels,
+      logger: SILENT,
+      user: this.#user,
+      watcher: {
+        attempted: (request) => process.alive && this.requests.add(request),
+        finished: (request, error) => {
+          if (!process.alive) return
+          if (!this.requests.delete(request))
+            this.#world.broken('operations end', `${this.id} finishes a ${request.method.name} twice`)
+          if (error === undefined) this.#world.served?.(this, request)
+        },
+        responds: (frame) => invariants?.answers(this.id, frame, replica.machine.revision),
+      },
+    })
+    if (this.isOld) services.forNodes.set(forwardMethod.path, () => this.#doesNotKnow('Raft.Forward'))
+    network.listen(clientAddress(this.id), process, services.forClients)
+    network.listen(peerAddress(this.id), process, services.forNodes)
+    const reason = await replica.stopped
+    services.close()
+    this.#ended(process, reason)
+  }
+
+  #assemble(process: Process, loaded: LoadedReplica, channels: PeerChannels): Replica {
+    const { network, invariants, trace } = this.#world
+    const { identity } = loaded.directory
+    const { electionMs } = this.#config
+    const patienceMs = electionMs * 1.5
+    const features = this.isOld ? OLD_FEATURES : FEATURES
+    const transport = new StreamTransport({
+      features,
+      self: { id: this.id, incarnation: identity.incarnation, clientAddress: clientAddress(this.id) },
+      dial: network.dialer(process, patienceMs),
+      clusterId: identity.clusterId,
+      peers: loaded.members.others,
+      electionMs,
+      clock: process.clock,
+      logger: SILENT,
+      random: () => this.#dice.unit(),
+    })
+    network.listen(peerAddress(this.id), process, transport.streamHandlers)
+    const { id } = this
+    const watch = (machine: StateMachine): StateMachine =>
+      new WatchedMachine(machine, {
+        applied: (entry, result, hash) => {
+          if (!process.alive) return
+          invariants?.applied(id, entry, result, hash)
+          this.#expectKnown(entry)
+          this.#world.applied(entry, result, machine, hash)
+        },
+        checkpointWritten: (index) => invariants?.checkpointWritten(id, index),
+      })
+    const restore: LoadedReplica['restore'] = async (store) => {
+      const machine = await loaded.restore(store)
+      if (process.alive) invariants?.installed(id, machine.applied, machine.stateHash())
+      return watch(machine)
+    }
+    const replica = new Replica(
+      this.#config,
+      { ...loaded, machine: watch(loaded.machine), restore },
+      {
+        transport: new WatchedTransport(transport, {
+          features,
+          sent: (message) => {
+            if (!process.alive) return
+            trace.sent(message)
+            if (!this.onOlderCopy) invariants?.sent(message)
+          },
+          received: ({ type }) => {
+            if (this.isOld && (type === 'readIndex' || type === 'readIndexReply')) this.#doesNotKnow(type)
+          },
+        }),
+        peerLost: (peer) => channels.lost(peer),
+        clock: process.clock,
+        logger: SILENT,
+        seed: this.#dice.below(2 ** 32),
+        randomBytes: (count) => this.#names.bytes(count),
+        featureLevel: this.#knownLevel,
+        clientAddress: clientAddress(id),
+      },
+    )
+    replica.events.stepped.subscribe((inputs, output) => {
+      if (!process.alive || this.onOlderCopy) return
+      invariants?.stepped(id, inputs, output, replica.core.view())
+      trace.stepped(id, inputs, output)
+    })
+    return replica
+  }
+
+  #doesNotKnow(what: string): void {
+    this.#world.broken('features', `${this.id} runs an older release, and receives ${what}`)
+  }
+
+  /** An older release would have to stop at an entry that it does not know. */
+  #expectKnown(entry: LogEntry): void {
+    const needed = levelOf(entry, this.id)
+    if (needed > this.#knownLevel)
+      this.#world.broken(
+        'feature levels',
+        `${this.id} knows level ${this.#knownLevel}, and entry ${entry.index} needs ${needed}`,
+      )
+  }
+
+  /** The process ended by itself: whoever looks after it starts it again in a moment. */
+  #ended(process: Process, reason: unknown): void {
+    if (!process.alive) return
+    const why = reason === undefined || reason instanceof Error ? reason : new Error('it threw no error')
+    this.#world.trace.note(this.id, () => (why === undefined ? 'has stopped' : `stops: ${why.message}`))
+    this.#die(process, false)
+    if (why instanceof OlderCopyError && this.#newest !== undefined) {
+      this.disk.restore(this.#newest)
+      this.#newest = undefined
+    } else if (why !== undefined && !isExcusable(why))
+      this.#world.broken('nodes stay up', `${this.id} stops: ${why.stack ?? why.message}`)
+    this.startIn(this.#dice.between(100, 1500))
+  }
+
+  #die(process: Process, power: boolean): void {
+    process.kill()
+    this.#replica = undefined
+    this.requests.clear()
+    this.disk.crash(power)
+    this.#world.network.died(process, power)
+    this.#world.invariants?.stopped(this.id)
+  }
+}
+
+/** Disks fail and fill up; nothing else may end a node. */
+export function isExcusable(why: unknown): boolean {
+  if (why instanceof DamagedDataError) return false
+  return why instanceof DiskError || why instanceof DiskFullError
+}
+
+function configOf({ plan, ids }: NodeHost, id: NodeId, clusterName: string): NodeConfig {
+  return Object.freeze({
+    ...resolveConfig({}).config,
+    id,
+    dataDir: `data of ${id}`,
+    listen: clientAddress(id),
+    peerListen: peerAddress(id),
+    advertise: clientAddress(id),
+    peerAdvertise: peerAddress(id),
+    peers: new Map(ids.map((other) => [other, peerAddress(other)])),
+    clusterName,
+    writeMode: 'nilext',
+    heartbeatMs: plan.heartbeatMs,
+    electionMs: plan.electionMs,
+    maxValueBytes: MiB,
+    maxWaitingProposals: 1000,
+    maxWaitingBytes: 4 * MiB,
+    maxUnwrittenBytes: 16 * MiB,
+    checkpointIntervalMs: plan.checkpointIntervalMs,
+    checkpointBytes: 64 * 1024,
+    logTailBytes: plan.logTailBytes,
+    logKeepBytes: plan.logKeepBytes,
+    cacheBytes: plan.cacheBytes,
+    ...plan.history,
+    scrubIntervalMs: 1,
+    scrubBytesPerSecond: 0,
+    logLevel: 'silent',
+  })
+}
+
+/** The feature level that `node` needs for an entry. The configuration that removes it need not reach it. */
+function levelOf(entry: LogEntry, node: NodeId): number {
+  if (entry.kind === EntryKind.FeatureLevel) return decodeFeatureLevel(entry.data)
+  if (entry.kind === EntryKind.Expiry && decodeExpiry(entry.data).renewed !== undefined) return Level.Identity
+  const placed = configurationIn(entry)
+  return placed !== undefined && membersOf(placed.configuration).includes(node) ? Level.Members : Level.First
+}

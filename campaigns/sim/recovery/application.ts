@@ -1,0 +1,150 @@
+import type { BalsaClient } from '../../../src/client/client.ts'
+import type { RightsChange } from '../../../src/client/rights.ts'
+import { BalsaError } from '../../../src/errors.ts'
+import { ROOT } from '../../../src/kv/rights.ts'
+import type { Dial } from '../../../src/rpc/message-stream.ts'
+import { clientAddress } from '../engine/addresses.ts'
+import { Dice } from '../engine/dice.ts'
+import { Process } from '../engine/process.ts'
+import { libraryIn } from '../workload/library.ts'
+import type { Cluster } from './cluster.ts'
+import type { RecoveryWorld } from './world.ts'
+
+/** The keys that a standby by prefix copies. */
+export const PREFIX = 'a/'
+
+const KEYS = ['a/1', 'a/2', 'a/3', 'b/1', 'b/2']
+
+/** Names that lead to the primary, or sometimes to another cluster, as stale DNS does. */
+const ENDPOINTS = ['service1', 'service2', 'service3']
+
+const HOUR_MS = 3_600_000
+
+/** A program that uses the real client library, and keeps running when its cluster is replaced. */
+export class Application {
+  readonly name: string
+  /** The cluster that it was started for. */
+  readonly home: Cluster
+  readonly #world: RecoveryWorld
+  readonly #process: Process
+  readonly #dice: Dice
+  readonly #client: BalsaClient
+  #hasWritten = false
+  #values = 0
+
+  constructor(home: Cluster) {
+    const world = (this.#world = home.world)
+    this.home = home
+    this.name = `app${world.clusters.indexOf(home) + 1}`
+    this.#process = new Process(this.name, world.events)
+    this.#dice = Dice.of(world.plan.seed, this.name)
+    const dialer = (process: Process, patienceMs: number): Dial => {
+      const dial = world.network.dialer(process, patienceMs)
+      return (address, path, listener) => dial(this.#resolve(address), path, listener)
+    }
+    this.#client = libraryIn(this.#process, { plan: world.plan, network: { dialer } }, ENDPOINTS, this.#dice)
+    world.applications.push(this)
+    for (let i = 0; i < 2; i++) this.#work(2000 / world.plan.rate).catch((error) => world.threw(error))
+  }
+
+  /** Ends it without releasing its leases. */
+  kill(): void {
+    const { applications, network } = this.#world
+    applications.splice(applications.indexOf(this), 1)
+    this.#process.kill()
+    network.died(this.#process, false)
+    // Nothing leaves a dead process. But Node keeps the signals of held locks until they abort, and with them the whole run.
+    void this.#client.close()
+  }
+
+  /** Writes this many revisions as fast as possible. */
+  burst(count: number): void {
+    for (let i = 0; i < count; i++) this.#put().catch(() => {})
+  }
+
+  #resolve(address: string): string {
+    const place = ENDPOINTS.map(clientAddress).indexOf(address)
+    if (place === -1) return address
+    const { primary, running } = this.#world
+    const isStale = running.length > 0 && this.#dice.chance(0.3)
+    const { ids } = !this.#hasWritten ? this.home : isStale ? this.#dice.pick(running) : primary
+    return clientAddress(ids[place % ids.length]!)
+  }
+
+  async #work(thinkMs: number): Promise<void> {
+    for (;;) {
+      await this.#process.sleep(this.#dice.exponential(thinkMs))
+      try {
+        await this.#next()
+      } catch (error) {
+        if (!(error instanceof BalsaError)) throw error
+      }
+    }
+  }
+
+  async #next(): Promise<unknown> {
+    const [client, dice] = [this.#client, this.#dice]
+    // A standby has only its users and its compaction to itself.
+    const isStandby = !this.#hasWritten && this.home !== this.#world.primary
+    if (this.home !== this.#world.primary && dice.chance(0.6)) return undefined
+    const kind = dice.below(isStandby ? 5 : 24)
+    if (kind < 4) return client.changeRights(this.#rightsChange())
+    if (kind < 5) return dice.chance(0.3) && client.compact((await client.read([PREFIX])).revision)
+    if (kind < 10) return this.#put()
+    if (kind < 15) return this.#put({ ttlMs: this.#ttlMs() })
+    if (kind < 17) return client.put(dice.pick(KEYS), this.#value(), { fast: true })
+    if (kind < 18) return client.delete(dice.pick(KEYS))
+    if (kind < 19) return client.deleteRange({ prefix: dice.pick(['a/', 'b/']) })
+    if (kind < 20) {
+      const keys = dice.shuffled(KEYS).slice(0, 3)
+      return client.transaction({
+        then: keys.map((put) => ({ put, value: this.#value(), ttlMs: this.#ttlMs() })),
+      })
+    }
+    if (kind < 22) {
+      const lease = await client.lease({ ttlMs: this.#ttlMs() })
+      this.#later(() => lease.revoke())
+      return dice.chance(0.7) && this.#put({ leaseId: lease.id })
+    }
+    const lock = await client.lock(dice.pick(['a/lock', 'b/lock']), { ttlMs: 2000, waitMs: 0 })
+    this.#world.count('clients: locks')
+    return this.#later(() => lock.release())
+  }
+
+  async #put(options?: { ttlMs?: number; leaseId?: string }): Promise<void> {
+    const value = this.#value()
+    await this.#client.put(this.#dice.pick(KEYS), value, options)
+    this.#hasWritten = true
+    this.#world.lineages.acknowledged(this.name, value)
+  }
+
+  /** A value that is unique in the run, so that the checks can tell where its write was applied. */
+  #value(): string {
+    const value = `${this.name}.${++this.#values}`
+    this.#world.lineages.sent(this.name, value)
+    return value
+  }
+
+  #ttlMs(): number {
+    return (this.#dice.chance(0.5) ? HOUR_MS : 300) + this.#dice.below(1500)
+  }
+
+  #later(release: () => Promise<unknown>): void {
+    this.#process.clock.after(this.#dice.between(0, 1500), () => void release().catch(() => {}))
+  }
+
+  #rightsChange(): RightsChange {
+    const dice = this.#dice
+    const [user, role] = [dice.pick(['ann', 'bob']), 'dev']
+    const range = { key: dice.pick(KEYS) }
+    return dice.pick<RightsChange>([
+      { action: 'addUser', user: ROOT },
+      { action: dice.chance(0.7) ? 'enable' : 'disable' },
+      { action: 'addUser', user },
+      { action: 'deleteUser', user },
+      { action: dice.chance(0.7) ? 'addRole' : 'deleteRole', role },
+      { action: 'grantRole', user, role },
+      { action: 'grantPermission', role, range, read: true },
+    ])
+  }
+}

@@ -1,0 +1,127 @@
+import { Level } from '../../../../src/kv/feature-level.ts'
+import { ROOT } from '../../../../src/kv/rights.ts'
+import type { ApplyResult, StateMachine } from '../../../../src/kv/types.ts'
+import type { Cluster, Step } from '../cluster.ts'
+import { keysText } from '../history.ts'
+import type { RecoveryWorld } from '../world.ts'
+
+interface Write {
+  /** The cluster that had acknowledged the client's newest write when this one was sent. */
+  readonly after: Cluster | undefined
+  appliedBy?: Cluster | undefined
+}
+
+/** Checks that revisions, lease ids, session ids and clients only move forward from a cluster to its successors. */
+export class LineageChecks {
+  readonly #world: RecoveryWorld
+  /** The revisions that the writes of a successor must be above: what it could know, and what its lineage really reached. */
+  readonly #floors = new Map<Cluster, { readonly known: number; readonly reached: number }>()
+  /**
+   * Clusters restored from below the feature level `Identity`. Their members may run an older release, so their first revision
+   * comes from the backup alone, and is not ordered with those that come from clocks.
+   */
+  readonly #unclocked: Cluster[] = []
+  /** The lease ids and session ids that each cluster has issued. */
+  readonly #ids = new Map<Cluster, Set<string>>()
+  /** The sessions that a standby had before it joined the lineage. They count only if they outlive its promotion. */
+  readonly #earlySessions = new Map<Cluster, number[]>()
+  /** True once a cluster has followed or continued another while one of the two was below that level. */
+  #hasOldHeir = false
+  /** By value. */
+  readonly #writes = new Map<string, Write>()
+  /** By client: the newest cluster with an identity that has acknowledged one of its writes. */
+  readonly #reached = new Map<string, Cluster>()
+
+  constructor(world: RecoveryWorld) {
+    this.#world = world
+  }
+
+  /**
+   * The operator begins to restore, recover or promote a cluster, whose parents are set.
+   *
+   * @param known the highest revision that its backup, archive or directory shows
+   */
+  succeeds(cluster: Cluster, known: number): void {
+    const byClock = this.#lineageOf(cluster).filter(
+      (other) => !this.#unclocked.some((each) => other.descendsFrom(each)),
+    )
+    this.#floors.set(cluster, { known, reached: Math.max(0, ...byClock.map(({ revision }) => revision)) })
+  }
+
+  /** A cluster that was restored node by node has started. */
+  restored(cluster: Cluster, featureLevel: number): void {
+    if (cluster.ids.length > 1 && featureLevel < Level.Identity) this.#unclocked.push(cluster)
+  }
+
+  sent(client: string, value: string): void {
+    this.#writes.set(value, { after: this.#reached.get(client) })
+  }
+
+  acknowledged(client: string, value: string): void {
+    const { appliedBy } = this.#writes.get(value)!
+    const before = this.#reached.get(client)
+    if (appliedBy === undefined || appliedBy === before || (before && !appliedBy.descendsFrom(before))) return
+    if (before !== undefined) this.#world.count('clients: moves to a successor')
+    this.#reached.set(client, appliedBy)
+  }
+
+  stepped(cluster: Cluster, before: Step, after: Step, result: ApplyResult, machine: StateMachine): void {
+    const { revision, keys, leases } = after.state
+    const isHeir = cluster.parents.size > 0 && before.featureLevel < Level.Identity
+    this.#hasOldHeir ||= isHeir || [...cluster.parents].some(({ step }) => !step?.isIdentified)
+    const isFollowing = after.mirroring.following !== undefined
+    const early = this.#earlySessions.get(cluster) ?? []
+    if ('session' in result && result.session > 0) {
+      const isEarly = isFollowing
+        ? !after.isIdentified
+        : cluster.parents.size === 0 && cluster !== this.#world.primary
+      if (isEarly) this.#earlySessions.set(cluster, [...early, result.session])
+      else this.#issued(cluster, after, 'session', result.session)
+    }
+    if (before.mirroring.following !== undefined && !isFollowing)
+      for (const id of early) if (machine.isSafeSession(id, ROOT)) this.#issued(cluster, after, 'session', id)
+    if (before.mirroring.following !== undefined) return
+    for (const id of leases!.keys())
+      if (!before.state.leases!.has(id)) this.#issued(cluster, after, 'lease', id)
+    if (keys === before.state.keys || keysText(keys) === keysText(before.state.keys)) return
+    const { known = 0, reached = 0 } = this.#floors.get(cluster) ?? {}
+    const floor = Math.max(before.state.revision, known, this.#unclocked.includes(cluster) ? 0 : reached)
+    if (revision <= floor)
+      cluster.broken(
+        'fencing tokens',
+        `a write has revision ${revision}, but the lineage had reached ${floor}`,
+      )
+    for (const { value } of keys.filter(({ modRevision }) => modRevision === revision)) {
+      const write = this.#writes.get(value)
+      if (write === undefined) continue
+      if (write.after !== undefined && !this.#mayMove(write.after, cluster))
+        cluster.broken('clients move forward', `it takes ${value} from a client of ${write.after.label}`)
+      if (after.isIdentified && !this.#world.isEtcd(cluster.site)) write.appliedBy = cluster
+    }
+  }
+
+  #issued(cluster: Cluster, { isIdentified }: Step, kind: string, id: bigint | number): void {
+    if (this.#world.isEtcd(cluster.site)) return
+    const name = `${kind} ${id}`
+    const earlier = this.#lineageOf(cluster).find((other) => this.#ids.get(other)?.has(name))
+    this.#ids.set(cluster, (this.#ids.get(cluster) ?? new Set<string>()).add(name))
+    if (!isIdentified) return
+    this.#world.count(`clients: ${kind} ids`)
+    if (earlier !== undefined) cluster.broken('unique ids', `${name} was issued before, by ${earlier.label}`)
+  }
+
+  /**
+   * A client never moves to an ancestor. It does not move to any other cluster but a successor either, unless an ancestor was
+   * recorded before it had an identity: that is known only by its name, which other clusters have too.
+   */
+  #mayMove(from: Cluster, to: Cluster): boolean {
+    return to.descendsFrom(from) || (this.#hasOldHeir && !from.descendsFrom(to))
+  }
+
+  /** All clusters that have an ancestor in common with this one. */
+  #lineageOf(cluster: Cluster): Cluster[] {
+    const { clusters } = this.#world
+    const ancestors = clusters.filter((other) => cluster.descendsFrom(other))
+    return clusters.filter((other) => ancestors.some((ancestor) => other.descendsFrom(ancestor)))
+  }
+}

@@ -1,0 +1,198 @@
+import type { ApplyResult, StateMachine } from '../../../src/kv/types.ts'
+import type { LogEntry, NodeId } from '../../../src/raft/types.ts'
+import type { Mirroring } from '../../../src/wire/mirroring.ts'
+import { Dice } from '../engine/dice.ts'
+import type { Events } from '../engine/events.ts'
+import type { Network } from '../engine/network.ts'
+import type { FaultTarget } from '../faults/fault.ts'
+import type { NodeHost } from '../node.ts'
+import type { Trace } from '../trace.ts'
+import { History, type State, stateOf } from './history.ts'
+import { RecoveryNode } from './node.ts'
+import type { RecoveryPlan } from './plan.ts'
+import type { RecoveryWorld } from './world.ts'
+
+/** A cluster right after an entry. */
+export interface Step {
+  readonly index: number
+  readonly state: State
+  readonly mirroring: Mirroring
+  readonly compactedRevision: number
+  readonly featureLevel: number
+  /** True once the cluster has an identity. */
+  readonly isIdentified: boolean
+}
+
+/** How a cluster is installed. */
+export interface ClusterSetup {
+  readonly site: string
+  /** Default: the name of the site. */
+  readonly name?: string
+  /** Default: all machines of the site. */
+  readonly ids?: readonly NodeId[]
+  /** Some nodes may run the previous release at first. */
+  readonly mayBeOld?: boolean
+  /** Called with the state that the first node loads, before it is recorded. */
+  readonly began?: (machine: StateMachine) => void
+}
+
+/** One cluster, from its founding or restore until its machines are wiped. */
+export class Cluster implements FaultTarget, NodeHost {
+  readonly world: RecoveryWorld
+  readonly events: Events
+  readonly trace: Trace
+  readonly network: Network
+  readonly plan: RecoveryPlan
+  readonly site: string
+  readonly name: string
+  /** Unique within the run. */
+  readonly label: string
+  readonly ids: readonly NodeId[]
+  readonly nodes: readonly RecoveryNode[]
+  readonly history = new History()
+  /** The clusters whose data it has taken over. */
+  readonly parents = new Set<Cluster>()
+  /** After the newest entry that any node has applied. */
+  step: Step | undefined
+  /** The revision and the time at which it got its identity. */
+  identifiedAt = Infinity
+  identifiedAtMs = Infinity
+  isRunning = false
+  readonly #began: ClusterSetup['began']
+  readonly #hashes = new Map<number, string>()
+
+  constructor(
+    world: RecoveryWorld,
+    { site, name = site, ids = world.idsAt(site), mayBeOld, began }: ClusterSetup,
+  ) {
+    this.world = world
+    this.events = world.events
+    this.trace = world.trace
+    this.network = world.network
+    this.site = site
+    this.name = name
+    this.label = `${name}#${world.clusters.push(this)}`
+    this.ids = ids
+    this.#began = began
+    const dice = Dice.of(world.plan.seed, this.label)
+    const { oldUntilMs } = world.plan
+    const old = ids.filter(
+      (_, i) => mayBeOld && this.events.now < oldUntilMs && (i === 0 || dice.chance(0.5)),
+    )
+    const upgrades = new Map(old.map((id) => [id, oldUntilMs + dice.between(0, 3000)]))
+    this.plan = { ...world.plan, seed: dice.below(2 ** 32), upgrades }
+    this.nodes = ids.map((id) => new RecoveryNode(this, id))
+  }
+
+  /** Starts the nodes, in place of any cluster at its site. */
+  start(): this {
+    this.world.clusterAt(this.site)?.destroy()
+    this.isRunning = true
+    for (const node of this.nodes) node.start()
+    for (const [id, at] of this.plan.upgrades) this.events.schedule(at, () => this.node(id).upgrade())
+    return this
+  }
+
+  /** Cuts the power for good. */
+  destroy(): void {
+    if (this.isRunning) this.trace.note('operator', () => `${this.label} is lost`)
+    this.isRunning = false
+    for (const node of this.nodes) node.crash(true)
+  }
+
+  /** True if it is the other cluster, or continues it. */
+  descendsFrom(other: Cluster): boolean {
+    // A standby may follow a cluster that was restored from its own backup.
+    const ancestors = new Set<Cluster>([this])
+    for (const { parents } of ancestors) for (const parent of parents) ancestors.add(parent)
+    return ancestors.has(other)
+  }
+
+  get revision(): number {
+    return this.step?.state.revision ?? 0
+  }
+
+  get clientNames(): readonly string[] {
+    const others = this.world.running.filter((other) => other !== this)
+    return [...this.world.applications.map(({ name }) => name), ...others.flatMap(({ ids }) => ids)]
+  }
+
+  /** The leader of the newest term, if one is up. */
+  get leader(): RecoveryNode | undefined {
+    const leaders = this.nodes.filter(({ replica }) => replica?.status.role === 'leader')
+    return leaders.sort((a, b) => b.replica!.status.term - a.replica!.status.term)[0]
+  }
+
+  node(id: NodeId): RecoveryNode {
+    return this.nodes[this.ids.indexOf(id)]!
+  }
+
+  anyNode(dice: Dice): NodeId {
+    return dice.pick(this.ids)
+  }
+
+  leaderOrAny(dice: Dice): NodeId {
+    const { leader } = this
+    return leader !== undefined && dice.chance(0.6) ? leader.id : this.anyNode(dice)
+  }
+
+  broken(rule: string, what: string): void {
+    this.world.broken(rule, `${this.label}: ${what}`)
+  }
+
+  /** A node has read its data directory. */
+  loaded(machine: StateMachine): void {
+    if (this.step !== undefined) return
+    this.#began?.(machine)
+    this.step = stepOf(machine)
+    this.history.add(this.step.state)
+    this.world.archives.began(this, this.step)
+  }
+
+  applied(entry: LogEntry, result: ApplyResult, machine: StateMachine, hash: string): void {
+    if ((this.#hashes.get(entry.index) ?? hash) !== hash)
+      this.broken('equal state', `the nodes differ after entry ${entry.index}`)
+    this.#hashes.set(entry.index, hash)
+    const before = this.step!
+    if (entry.index <= before.index) return
+    const after = (this.step = stepOf(machine, before))
+    if (after.isIdentified && this.identifiedAt === Infinity) {
+      this.identifiedAt = after.state.revision
+      this.identifiedAtMs = this.events.now
+    }
+    this.trace.note(this.label, () => `entry ${after.index} leads to ${describe(after)}`)
+    const { archives, lineages, standbys } = this.world
+    const replayed = standbys.stepped(this, before, after)
+    if (after.mirroring.following?.copyingAfter === undefined) this.history.add({ ...after.state, replayed })
+    archives.stepped(this, before, after)
+    lineages.stepped(this, before, after, result, machine)
+  }
+}
+
+function describe({
+  state,
+  compactedRevision,
+  featureLevel,
+  mirroring: { events, following },
+}: Step): string {
+  const standby = following?.stopped ?? (following?.copyingAfter === undefined ? 'following' : 'copying')
+  return (
+    `revision ${state.revision}, compacted ${compactedRevision}, level ${featureLevel}, ` +
+    `events ${events.trimmed} to ${events.count}${following ? `, ${standby}` : ''}`
+  )
+}
+
+function stepOf(machine: StateMachine, before?: Step): Step {
+  const { applied, mirroring, compactedRevision, featureLevel } = machine
+  const isIdentified = machine.lineage.identity !== undefined
+  // Reading the keys takes time, and only a standby's copy can change them without a new revision.
+  const isSame = before?.state.revision === machine.revision && before.mirroring.following === undefined
+  return {
+    index: applied.index,
+    state: stateOf(machine, isSame ? before.state.keys : undefined),
+    mirroring,
+    compactedRevision,
+    featureLevel,
+    isIdentified,
+  }
+}

@@ -1,0 +1,110 @@
+import { Archiver } from '../../../src/archive/writer/archiver.ts'
+import { Archiving } from '../../../src/archive/writer/archiving.ts'
+import { journalPage, type JournalStore } from '../../../src/archive/writer/journal-file.ts'
+import { tryTarget } from '../../../src/archive/writer/target.ts'
+import type { BaseAuthor } from '../../../src/archive/writer/base.ts'
+import { Standby } from '../../../src/follow/standby.ts'
+import { Level } from '../../../src/kv/feature-level.ts'
+import { ROOT } from '../../../src/kv/rights.ts'
+import type { NodeId } from '../../../src/raft/types.ts'
+import type { Replica } from '../../../src/replica/replica.ts'
+import { Dice } from '../engine/dice.ts'
+import type { Process } from '../engine/process.ts'
+import { SILENT, SimulatedNode } from '../node.ts'
+import type { Cluster } from './cluster.ts'
+import { openSource } from './source.ts'
+import { NO_COMPRESSION } from './target.ts'
+
+/** The parts of a running node that an operator's commands reach. */
+export interface Services {
+  readonly process: Process
+  readonly replica: Replica
+  readonly author: BaseAuthor
+  readonly archiving: Archiving
+  readonly standby: Standby
+}
+
+/** A node with the archive and the standby, wired as in `src/server/node.ts`. */
+export class RecoveryNode extends SimulatedNode {
+  readonly #cluster: Cluster
+  readonly #dice: Dice
+  /** The pages of the archive's journal, which are never synced. */
+  readonly #pages: Uint8Array[] = []
+  #services: Services | undefined
+
+  constructor(cluster: Cluster, id: NodeId) {
+    // Passwords are hashed on other threads, so everyone is root.
+    super(cluster, id, { clusterName: cluster.name, oldLevel: Level.EtcdRules, user: ROOT })
+    this.#cluster = cluster
+    this.#dice = Dice.of(cluster.plan.seed, `services ${id}`)
+  }
+
+  /** Undefined while it is down. */
+  get services(): Services | undefined {
+    return this.up ? this.#services : undefined
+  }
+
+  override start(): void {
+    if (this.#cluster.isRunning) super.start()
+  }
+
+  override crash(power: boolean): boolean {
+    if (power) this.#pages.length = Math.max(0, this.#pages.length - this.#dice.below(6))
+    return super.crash(power)
+  }
+
+  override stop(): void {
+    const { services } = this
+    void services?.archiving.flush().then(() => services.process.alive && super.stop())
+  }
+
+  protected override async equip(replica: Replica, process: Process): Promise<void> {
+    const { world, name } = this.#cluster
+    const { clusterId } = replica.cluster
+    const parts = { replica, clock: process.clock, logger: SILENT }
+    const author = { clusterId, clusterName: name, nodeId: this.id, version: 'simulated' }
+    const archiving = new Archiving({
+      ...parts,
+      author,
+      dataDir: `/data/${this.id}`,
+      journal: this.#journalOf(process),
+      load: async () => ({
+        Archiver,
+        tryTarget,
+        compression: NO_COMPRESSION,
+        openStore: async (_location, options) => world.target.open(process, options?.signal),
+      }),
+    })
+    const standby = new Standby({
+      ...parts,
+      clusterId,
+      openSource: async (site, prefix) => openSource(world, process, site, prefix, this.#dice),
+    })
+    this.#services = { process, replica, author, archiving, standby }
+    const loaded = replica.machine
+    let hasLed = false
+    replica.onChange(({ role }) => {
+      if (hasLed || role !== 'leader' || replica.machine === loaded) return
+      hasLed = true
+      world.count('nodes: leaders after a snapshot')
+    })
+    if (this.isOld) world.count('nodes: starts at level 6')
+    void replica.stopped.then(() => {
+      standby.stop()
+      return archiving.stop()
+    })
+    await archiving.start()
+    standby.start()
+    if (process.alive) this.#cluster.loaded(replica.machine)
+  }
+
+  #journalOf(process: Process): JournalStore {
+    const pages = this.#pages
+    return {
+      written: Promise.resolve(),
+      read: async () => pages.map((page) => journalPage.decode(page)),
+      append: (page) => void (process.alive && pages.push(Uint8Array.from(journalPage.encode(page)))),
+      remove: () => void (process.alive && pages.splice(0)),
+    }
+  }
+}

@@ -1,0 +1,405 @@
+import { materialOf } from '../../../src/archive/reader/rebuilding.ts'
+import { BalsaError } from '../../../src/errors.ts'
+import type { StateMachine } from '../../../src/kv/types.ts'
+import { encodeBackup } from '../../../src/storage/backup/content.ts'
+import { type Restoring, restoreBackup } from '../../../src/storage/backup/restoring.ts'
+import { examine } from '../../../src/storage/recovery/examination.ts'
+import { makeNewCluster } from '../../../src/storage/recovery/new-cluster.ts'
+import type { FollowRequest } from '../../../src/wire/follow.ts'
+import { Dice } from '../engine/dice.ts'
+import type { DiskImage } from '../engine/disk.ts'
+import { Process } from '../engine/process.ts'
+import { isExcusable } from '../node.ts'
+import { Application, PREFIX } from './application.ts'
+import { isStopped } from './checks/standbys.ts'
+import { Cluster, type Step } from './cluster.ts'
+import { pastStateOf, stateOf } from './history.ts'
+import type { Services } from './node.ts'
+import { SITES } from './plan.ts'
+import { LOCATION, NO_COMPRESSION } from './target.ts'
+import type { RecoveryWorld } from './world.ts'
+
+/** A backup, or a moment of an archive. */
+interface Origin {
+  readonly kind: string
+  readonly cluster: Cluster
+  readonly revision: number
+  /** The end of the archive. */
+  readonly reached?: number | undefined
+  /** See `History.mismatch`. */
+  readonly mustBeLast: boolean
+  read(): Pick<Restoring, 'changes' | 'name' | 'source'>
+}
+
+/** The disks of a cluster at one instant. */
+interface Images {
+  readonly cluster: Cluster
+  readonly step: Step
+  readonly states: number
+  readonly disks: readonly DiskImage[]
+}
+
+/** A command is repeated after this time without a response, in milliseconds. */
+const COMMAND_MS = 2000
+
+/** Someone who keeps setting up standbys, failing over and restoring, with one move after the other. */
+export class Operator {
+  readonly process: Process
+  readonly #world: RecoveryWorld
+  readonly #dice: Dice
+  #standby: Cluster | undefined
+  /** The site that the last promotion has left. */
+  #failedOverFrom: string | undefined
+  #backup: Origin | undefined
+  #restored: { readonly origin: Origin; readonly site: string } | undefined
+  #images: Images | undefined
+
+  constructor(world: RecoveryWorld) {
+    this.#world = world
+    this.process = new Process('operator', world.events)
+    this.#dice = Dice.of(world.plan.seed, 'operator')
+  }
+
+  /** Resolves once the faults have ended, and the last move is complete. */
+  async work(): Promise<void> {
+    const dice = this.#dice
+    this.#switchTo(this.#start(new Cluster(this.#world, { site: SITES[0]!, mayBeOld: true })))
+    const calmMs = dice.pick([2000, 4000, 8000])
+    for (;;) {
+      await this.process.sleep(dice.between(500, 500 + calmMs))
+      if (!this.#world.isTroubled) return
+      const [, move] = dice.weighted(this.#moves(), ([weight]) => weight || 0)
+      await move()
+    }
+  }
+
+  /** The possible moves, with their weights. */
+  #moves(): [weight: number | false, move: () => unknown][] {
+    const { primary } = this.#world
+    const standby = this.#standby?.step
+    const following = standby?.mirroring.following
+    const isEtcd = this.#world.isEtcd(primary.site)
+    const hasData = primary.revision > 1
+    const hasStopped = standby !== undefined && isStopped(standby)
+    return [
+      [this.#standby === undefined && 20, () => this.#addStandby()],
+      [following !== undefined && (hasStopped ? 8 : isEtcd ? 1 : 5), () => this.#promote()],
+      [
+        following !== undefined && (hasStopped || following.source !== primary.site) && 8,
+        () => this.#repoint(),
+      ],
+      [!isEtcd && 2, () => this.#takeBackup()],
+      [!isEtcd && 3, () => this.#restoreAny()],
+      [this.#restored !== undefined && 2, () => this.#restore(this.#restored!.origin, this.#restored!.site)],
+      [hasData && !isEtcd && 1.5, () => this.#forceNewCluster()],
+      [following !== undefined && 1.5, () => this.#foundAgain()],
+      [
+        hasData && isEtcd && 5,
+        () => (this.#images?.cluster === primary ? this.#rewind() : this.#takeImages()),
+      ],
+      [2, () => {}],
+    ]
+  }
+
+  // ---- standbys ----
+
+  #addStandby(): void {
+    const world = this.#world
+    const failback = this.#freeSites().find((site) => site === this.#failedOverFrom && this.#dice.chance(0.7))
+    const site = failback ?? this.#freeSites()[0]
+    if (site === undefined) return
+    const standby = (this.#standby = this.#start(new Cluster(world, { site, mayBeOld: true })))
+    const prefix = Buffer.from(this.#dice.chance(0.4) ? PREFIX : '')
+    this.#did(`follow ${prefix.length > 0 ? 'a prefix' : 'everything'}`, standby)
+    if (failback !== undefined) this.#did('fail back under the old name', standby)
+    const follow = ({ standby: service }: Services): Promise<unknown> => {
+      world.standbys.follows(standby, world.primary.site, false)
+      return service.answer({ ...NO_REQUEST, source: world.primary.site, prefix })
+    }
+    this.#insist(
+      standby,
+      follow,
+      ({ mirroring }) => mirroring.following !== undefined || standby.revision > 1,
+    )
+      .then(() => this.#startArchive(standby))
+      .catch((error) => world.threw(error))
+  }
+
+  /** Points the standby at the primary. If it has stopped, allows a new copy. */
+  async #repoint(): Promise<void> {
+    const { primary, standbys } = this.#world
+    const standby = this.#standby!
+    const recopy = isStopped(standby.step!)
+    const { prefix } = standby.step!.mirroring.following!
+    this.#did(recopy ? 'ask for a new copy' : 'change the source', standby)
+    standbys.follows(standby, primary.site, recopy)
+    await this.#ask(standby, (node) =>
+      node.standby.answer({ ...NO_REQUEST, source: primary.site, prefix, recopy }),
+    )
+  }
+
+  async #promote(): Promise<void> {
+    const standby = this.#standby!
+    const { primary, lineages } = this.#world
+    // Its first copy is under way.
+    if (standby.revision === 1) return
+    this.#did('promote', standby)
+    if (this.#dice.chance(0.4)) primary.destroy()
+    lineages.succeeds(standby, standby.revision)
+    let attempts = 0
+    await this.#insist(
+      standby,
+      (node) => node.standby.answer({ ...NO_REQUEST, promote: true, force: ++attempts > 5 }),
+      ({ mirroring }) => mirroring.following === undefined,
+    )
+    this.#standby = undefined
+    this.#failedOverFrom = primary.site
+    this.#switchTo(standby)
+  }
+
+  // ---- restores ----
+
+  async #takeBackup(): Promise<void> {
+    const cluster = this.#dice.pick(this.#world.running)
+    if (this.#world.isEtcd(cluster.site)) return
+    await this.#ask(cluster, async ({ replica, author, process }) => {
+      const snapshot = await replica.snapshot(0)
+      async function* chunks(): AsyncGenerator<Uint8Array> {
+        for await (const { bytes } of snapshot.chunks()) yield bytes
+      }
+      const head = { ...author, meta: snapshot.meta.encoded, estimatedBytes: 0 }
+      const createdAt = new Date(process.clock.timeOfDay())
+      const pieces: Uint8Array[] = []
+      for await (const piece of encodeBackup({ head, chunks: chunks(), createdAt })) pieces.push(piece)
+      await snapshot.close()
+      const read = () => ({ name: 'backup', source: NO_COMPRESSION.gunzip(pieces) })
+      this.#backup = { kind: 'a backup', cluster, revision: snapshot.meta.revision, mustBeLast: false, read }
+    })
+  }
+
+  async #restoreAny(): Promise<void> {
+    const { archives, primary } = this.#world
+    const sample = this.#backup && this.#dice.chance(0.5) ? undefined : await archives.sample(this.#dice)
+    const origin = sample
+      ? {
+          ...sample,
+          kind: 'an archive',
+          revision: sample.moment.revision,
+          reached: sample.moment.reached,
+          read: () => materialOf(sample.archive, sample.moment, () => {}),
+        }
+      : this.#backup
+    if (origin !== undefined)
+      await this.#restore(origin, this.#dice.pick([primary.site, ...this.#freeSites()]))
+  }
+
+  /** Restores each node by itself, as `balsa restore --node` does. */
+  async #restore(origin: Origin, site: string): Promise<void> {
+    if (site === this.#standby?.site) return
+    const { revision, mustBeLast } = origin
+    const name = `${origin.cluster.name}-r`
+    const began = (machine: StateMachine): void => {
+      this.#world.lineages.restored(cluster, machine.featureLevel)
+      const mismatch = origin.cluster.history.mismatch(stateOf(machine), revision, mustBeLast)
+      if (mismatch !== undefined) cluster.broken('restores', `at revision ${revision}, ${mismatch}`)
+    }
+    const isAgain = this.#world.clusters.some((other) => other.site === site && other.name === name)
+    const cluster: Cluster = new Cluster(this.#world, { site, name, began })
+    this.#did(`restore ${origin.kind}`, cluster)
+    if (isAgain) this.#did('restore twice under one name', cluster)
+    this.#inherit(cluster, origin.cluster, revision, origin.reached)
+    for (const { id, disk } of cluster.nodes) {
+      await restoreBackup({
+        ...origin.read(),
+        clock: this.process.clock,
+        nameOf: () => name,
+        members: cluster.ids,
+        nodes: [{ id, directory: id }],
+        openDisk: async () => disk.mount(this.process),
+        ...this.#randomness,
+      })
+    }
+    this.#restored = { origin, site }
+    this.#switchTo(this.#start(cluster))
+  }
+
+  async #forceNewCluster(): Promise<void> {
+    const old = this.#world.primary
+    const survivor = this.#dice.pick(old.nodes)
+    const { revision = 0, mirroring } = survivor.replica?.machine ?? {}
+    if (revision <= 1) return
+    old.destroy()
+    const began = (machine: StateMachine): void => {
+      const { lastRevision } = machine.lineage.ancestors.at(-1)!
+      if (lastRevision < revision) cluster.broken('restores', `revisions after ${lastRevision} are lost`)
+      if (mirroring?.archive !== undefined && machine.mirroring.archive === undefined)
+        cluster.broken('archives', 'forced recovery has turned the archive off')
+      // The survivor's log may end with entries that were never committed, and so never recorded.
+      const passed = machine.lineage.ordinal(lastRevision) - machine.lineage.ordinal(revision)
+      for (let i = passed - 1; i >= 0; i--) {
+        const state = pastStateOf(
+          machine,
+          machine.lineage.revisionOf(machine.lineage.ordinal(lastRevision) - i),
+        )
+        if (state !== undefined) cluster.history.add(state)
+      }
+      cluster.history.inherited = { from: old.history, upTo: lastRevision }
+    }
+    const cluster: Cluster = new Cluster(this.#world, {
+      site: old.site,
+      name: old.name,
+      ids: [survivor.id],
+      began,
+    })
+    this.#did('force a new cluster', cluster)
+    this.#inherit(cluster, old, revision)
+    const { disk } = cluster.node(survivor.id)
+    disk.restore(survivor.disk.image())
+    const mounted = disk.mount(this.process)
+    const found = await examine(mounted, this.process.clock)
+    if (found.damage !== undefined) throw found.damage.error
+    await makeNewCluster(
+      mounted,
+      this.process.clock,
+      { identity: found.identity!, log: found.log! },
+      this.#randomness,
+    )
+    await found.close()
+    this.#switchTo(this.#start(cluster))
+  }
+
+  #inherit(cluster: Cluster, parent: Cluster, upTo: number, known = upTo): void {
+    cluster.parents.add(parent)
+    cluster.history.inherited = { from: parent.history, upTo }
+    this.#world.lineages.succeeds(cluster, known)
+  }
+
+  get #randomness(): { drawIncarnation: () => number; randomBytes: (count: number) => Uint8Array } {
+    return {
+      drawIncarnation: () => 1 + this.#dice.below(2 ** 31),
+      randomBytes: (count) => this.#dice.bytes(count),
+    }
+  }
+
+  // ---- sources that go back ----
+
+  #foundAgain(): void {
+    const { site, name } = this.#world.primary
+    const cluster = new Cluster(this.#world, { site, name, mayBeOld: true })
+    this.#did('wipe and found again', cluster)
+    this.#goBack(cluster)
+  }
+
+  #takeImages(): void {
+    const cluster = this.#world.primary
+    const disks = cluster.nodes.map(({ disk }) => disk.image())
+    this.#images = { cluster, step: cluster.step!, states: cluster.history.states.length, disks }
+  }
+
+  /** Puts older images on all disks, like a restore of etcd without `--bump-revision`. */
+  #rewind(): void {
+    const { cluster: old, step, states, disks } = this.#images!
+    const cluster = new Cluster(this.#world, { site: old.site })
+    this.#did('rewind etcd', cluster)
+    cluster.step = step
+    cluster.history.states.push(...old.history.states.slice(0, states))
+    for (const [i, { disk }] of cluster.nodes.entries()) disk.restore(disks[i]!)
+    // Their sessions would be ahead of the cluster.
+    for (const application of [...this.#world.applications])
+      if (application.home.site === old.site) application.kill()
+    this.#goBack(cluster)
+  }
+
+  /** Often the new source passes the standby's revision before the standby has seen it behind. */
+  #goBack(cluster: Cluster): void {
+    const behind = (this.#standby?.revision ?? 0) - cluster.revision
+    this.#switchTo(this.#start(cluster))
+    if (behind < 150 && this.#dice.chance(0.7)) this.#world.applications.at(-1)!.burst(behind + 5)
+  }
+
+  // ---- common steps ----
+
+  #freeSites(): string[] {
+    const taken = [this.#world.primary.site, this.#standby?.site]
+    return this.#dice.shuffled(SITES).filter((site) => !taken.includes(site) && !this.#world.isEtcd(site))
+  }
+
+  #start(cluster: Cluster): Cluster {
+    this.#world.standbys.started(cluster.start())
+    new Application(cluster)
+    return cluster
+  }
+
+  /** Makes a cluster the primary. The previous one may keep running for a while, with its applications. */
+  #switchTo(cluster: Cluster): void {
+    const world = this.#world
+    const old = world.primary as Cluster | undefined
+    world.primary = cluster
+    const spare = world.running.filter((other) => other !== cluster && other !== this.#standby)
+    for (const other of spare) if (other !== old) other.destroy()
+    if (old?.isRunning) world.events.after(this.#dice.between(1000, 12_000), () => old.destroy())
+    const older = world.applications.filter(({ home }) => home !== cluster && home !== this.#standby)
+    for (const application of this.#dice.shuffled(older).slice(1)) application.kill()
+    // Otherwise they would stay with the old primary for as long as it responds.
+    for (const id of old?.isRunning ? old.ids : []) {
+      for (const { name } of older) {
+        world.network.block(name, id)
+        world.network.reset(name, id)
+        world.events.after(2000, () => world.network.unblock(name, id))
+      }
+    }
+    this.#startArchive(cluster).catch((error) => world.threw(error))
+  }
+
+  async #startArchive(cluster: Cluster): Promise<void> {
+    const { lagMs, keepMs } = this.#world.plan
+    if (this.#world.isEtcd(cluster.site) || this.#dice.chance(0.15)) return
+    await this.#insist(
+      cluster,
+      ({ archiving }) => archiving.set({ location: LOCATION, lagMs, keepMs }),
+      ({ mirroring }) => mirroring.archive !== undefined,
+    )
+  }
+
+  /** Repeats a command until it has taken effect, or the cluster is lost. */
+  async #insist(
+    cluster: Cluster,
+    command: (node: Services) => Promise<unknown>,
+    isDone: (step: Step) => boolean,
+  ): Promise<void> {
+    const isDue = (): boolean => cluster.isRunning && (cluster.step === undefined || !isDone(cluster.step))
+    while (isDue()) {
+      await this.#ask(cluster, command)
+      if (isDue()) await this.process.sleep(300)
+    }
+  }
+
+  /** Runs a command at the leader, if there is one. It may fail, or take effect after this has resolved. */
+  #ask(cluster: Cluster, command: (node: Services) => Promise<unknown>): Promise<void> {
+    return new Promise((resolve) => {
+      const node = cluster.leader?.services
+      if (node === undefined) return resolve()
+      this.process.clock.after(COMMAND_MS, resolve)
+      const failed = (error: unknown): void =>
+        void (error instanceof BalsaError || isExcusable(error) || this.#world.threw(error))
+      node.process.deliver(
+        () =>
+          void command(node)
+            .catch(failed)
+            .then(() => resolve()),
+      )
+    })
+  }
+
+  #did(move: string, { label }: Cluster): void {
+    this.#world.trace.note('operator', () => `${label}: ${move}`)
+    this.#world.count(`operator: ${move}`)
+  }
+}
+
+const NO_REQUEST: FollowRequest = Object.freeze({
+  source: '',
+  prefix: new Uint8Array(0),
+  promote: false,
+  force: false,
+})

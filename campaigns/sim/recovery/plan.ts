@@ -1,0 +1,71 @@
+import { KV_LIMITS } from '../../../src/kv/limits.ts'
+import { Dice } from '../engine/dice.ts'
+import type { Fault } from '../faults/fault.ts'
+import { MACHINE_FAULTS } from '../faults/index.ts'
+import { faultsOf, type Plan, type PlannedFault, planOf, type PlanOptions } from '../plan.ts'
+import type { Cluster } from './cluster.ts'
+import { LAGGING_SUCCESSOR, TARGET_FAULTS } from './target.ts'
+
+/** The places where clusters run. A cluster replaces the previous one at its site, with the same members and addresses. */
+export const SITES: readonly string[] = Object.freeze(['east', 'west', 'north'])
+
+const FAULTS: readonly Fault<Cluster>[] = Object.freeze([...MACHINE_FAULTS, ...TARGET_FAULTS])
+
+/** The options of `npm run sim -- --recovery`. */
+export const DEFAULT_RECOVERY: PlanOptions = Object.freeze({
+  recovery: true,
+  nodes: [1, 3],
+  faults: FAULTS.map(({ name }) => name),
+})
+
+/** What a seed decides before a recovery run begins. The operator chooses its moves during the run. */
+export interface RecoveryPlan extends Omit<Plan, 'faults'> {
+  readonly faults: readonly PlannedFault<Cluster>[]
+  /** The number of nodes at each site. */
+  readonly sizes: ReadonlyMap<string, number>
+  /** The time of day at the start, in milliseconds since 1970. */
+  readonly epochMs: number
+  /** Client operations per simulated second, for each application. */
+  readonly rate: number
+  readonly lagMs: number
+  readonly keepMs: number
+  /** The first site stands in for etcd: it proves no identity, and can be rewound. */
+  readonly isEtcd: boolean
+  /** Until this time, founded clusters get nodes of the previous release. */
+  readonly oldUntilMs: number
+}
+
+/** The plan for a seed. */
+export function recoveryPlanOf(seed: number, options: PlanOptions): RecoveryPlan {
+  const dice = Dice.of(seed, 'recovery')
+  const { troubleMs = 14_000, only } = options
+  const usual = planOf(seed, { ...options, faults: [], troubleMs })
+  const sizes = new Map(SITES.map((site) => [site, dice.pick(options.nodes)]))
+  const nodes = Math.max(...sizes.values())
+  const faults = faultsOf([...FAULTS, LAGGING_SUCCESSOR], seed, nodes, troubleMs, options)
+  return {
+    ...usual,
+    nodes,
+    sizes,
+    faults: faults.filter(({ number }) => only?.includes(number) ?? true),
+    // Heartbeats and ticks would otherwise take most of the time.
+    heartbeatMs: 250,
+    electionMs: 750,
+    checkpointIntervalMs: dice.pick([500, 2000, 5000]),
+    cacheBytes: dice.pick([0, 4096]),
+    timeoutMs: dice.pick([1000, 3000]),
+    limits: { ...KV_LIMITS, ...(dice.chance(0.15) && { maxUnarchivedEvents: 4 }) },
+    history: {
+      historyRevisions: dice.pick([5, 30, 10_000]),
+      historyMs: dice.pick([1, 3000]),
+      maxHistoryBytes: dice.pick([2048, 1024 * 1024, 1024 * 1024]),
+    },
+    // Segments are merged once their minute or hour has passed, so one ends during the run.
+    epochMs: Date.UTC(2026, 5, 1, 12, dice.below(2)) - dice.below(troubleMs),
+    rate: options.rate ?? 5,
+    lagMs: dice.pick([200, 400, 1000]),
+    keepMs: dice.pick([2000, 6000, 86_400_000]),
+    isEtcd: dice.chance(0.15),
+    oldUntilMs: dice.chance(0.15) ? dice.between(3000, troubleMs) : 0,
+  }
+}

@@ -1,0 +1,63 @@
+import { BalsaSource } from '../../../src/follow/balsa-source.ts'
+import type { Source } from '../../../src/follow/source.ts'
+import type { Dial } from '../../../src/rpc/message-stream.ts'
+import type { Dice } from '../engine/dice.ts'
+import type { Process } from '../engine/process.ts'
+import { libraryIn } from '../workload/library.ts'
+import type { RecoveryWorld } from './world.ts'
+
+/** Opens whichever cluster runs at a site, as the source of a standby. */
+export function openSource(
+  world: RecoveryWorld,
+  process: Process,
+  site: string,
+  prefix: Uint8Array,
+  dice: Dice,
+): Source {
+  const { plan, network } = world
+  const open = (dialer: typeof network.dialer): Source =>
+    new BalsaSource(
+      libraryIn(process, { plan, network: { dialer } }, world.idsAt(site), dice),
+      prefix,
+      process.clock,
+    )
+  if (!world.isEtcd(site)) return open(network.dialer.bind(network))
+
+  // Unlike the client library, a source for etcd never reconnects: it fails, and the standby opens another.
+  const cluster = world.clusterAt(site)
+  const fail = (): void => process.clock.soon(() => void source.close())
+  const source = open((...settings): Dial => (address, path, listener) => {
+    let isConnected = false
+    const isReplaced = world.clusterAt(site) !== cluster
+    if (isReplaced) fail()
+    return network.dialer(...settings)(isReplaced ? 'nobody:7001' : address, path, {
+      ...listener,
+      message(bytes) {
+        isConnected = true
+        listener.message(bytes)
+      },
+      closed(why) {
+        if (isConnected) fail()
+        listener.closed(why)
+      },
+    })
+  })
+  return withoutProof(source)
+}
+
+/** Hides what etcd cannot tell: the identity of the cluster, and the TTLs of past changes. */
+function withoutProof(source: Source): Source {
+  return {
+    async head() {
+      const { clusterId, revision } = await source.head()
+      return { clusterId, revision, ancestors: [] }
+    },
+    entries: (revision) => source.entries(revision),
+    async *changesAfter(revision) {
+      for await (const batch of source.changesAfter(revision))
+        yield batch.map((record) => ({ ...record, leases: [] }))
+    },
+    leases: (ids) => source.leases(ids),
+    close: () => source.close(),
+  }
+}

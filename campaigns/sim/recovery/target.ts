@@ -1,0 +1,173 @@
+import { posix } from 'node:path'
+import { Archive } from '../../../src/archive/archive.ts'
+import type { Compression } from '../../../src/archive/compression.ts'
+import {
+  type Content,
+  MissingObjectError,
+  type ObjectStore,
+  type StoredObject,
+} from '../../../src/archive/stores/object-store.ts'
+import { UnavailableError } from '../../../src/errors.ts'
+import type { Dice } from '../engine/dice.ts'
+import type { Process } from '../engine/process.ts'
+import type { Fault } from '../faults/fault.ts'
+import type { Cluster } from './cluster.ts'
+import type { RecoveryWorld } from './world.ts'
+
+/** Where all clusters archive. Nothing connects to it. */
+export const LOCATION = 's3://simulated/archive'
+
+async function* unchanged(content: Content): AsyncGenerator<Uint8Array> {
+  yield* content
+}
+
+/** Replaces zlib, whose threads are outside virtual time. */
+export const NO_COMPRESSION: Compression = Object.freeze({
+  deflate: async (block: Buffer) => block,
+  inflate: async (block: Buffer) => block,
+  gzip: unchanged,
+  gunzip: unchanged,
+})
+
+/** Something that is wrong with the target, for one host or for all. */
+interface Outage {
+  readonly kind: 'away' | 'slow' | 'loses-acks'
+  readonly host: string | undefined
+}
+
+/** The bucket that holds all archives. A request that was sent takes effect even if its process dies. */
+export class Target {
+  readonly outages = new Set<Outage>()
+  readonly #objects = new Map<string, Uint8Array>()
+  readonly #world: RecoveryWorld
+  readonly #dice: Dice
+
+  constructor(world: RecoveryWorld, dice: Dice) {
+    this.#world = world
+    this.#dice = dice
+  }
+
+  /** The bucket as a process reaches it. */
+  open(process: Process, signal?: AbortSignal): ObjectStore {
+    return new MemoryStore(this.#objects, (what, work) => {
+      signal?.throwIfAborted()
+      return this.#request(process, what, work)
+    })
+  }
+
+  /** A copy of one folder as it is now. Reading it takes no time. */
+  archive(folder: string): Archive {
+    const store = new MemoryStore(new Map(this.#objects), async (_what, work) => work())
+    return new Archive(store, folder, { compression: NO_COMPRESSION })
+  }
+
+  #request<T>(process: Process, what: string, work: () => T): Promise<T> {
+    const { events, trace } = this.#world
+    const has = (kind: Outage['kind']): boolean =>
+      [...this.outages].some((each) => each.kind === kind && (each.host ?? process.name) === process.name)
+    const delay = (): number => this.#dice.heavyTailed(has('slow') ? 300 : 3, 1.2, has('slow') ? 5000 : 100)
+    return new Promise((resolve, reject) => {
+      if (!process.alive) return
+      events.after(delay(), () => {
+        let respond = (): void => reject(new UnavailableError(`${LOCATION} does not respond`))
+        if (!has('away')) {
+          const result = work()
+          trace.note(process.name, () => what)
+          const [, change] = /^((?:put|delete) (?:base|changes))-/.exec(what.replace(/\S+\//, '')) ?? []
+          if (change !== undefined) this.#world.count(`target: ${change}`)
+          if (has('loses-acks') && this.#dice.chance(0.6)) this.#world.count('target: lost acknowledgments')
+          else respond = () => resolve(result)
+        }
+        events.after(delay(), () => process.deliver(respond))
+      })
+    })
+  }
+}
+
+/** Carries out a request at the bucket. */
+type Send = <T>(what: string, work: () => T) => Promise<T>
+
+class MemoryStore implements ObjectStore {
+  readonly location = LOCATION
+  readonly #objects: Map<string, Uint8Array>
+  readonly #send: Send
+
+  constructor(objects: Map<string, Uint8Array>, send: Send) {
+    this.#objects = objects
+    this.#send = send
+  }
+
+  async put(name: string, content: Content): Promise<void> {
+    const pieces: Uint8Array[] = []
+    for await (const piece of content) pieces.push(piece)
+    await this.#send(`put ${name}`, () => this.#objects.set(name, Buffer.concat(pieces)))
+  }
+
+  async *get(name: string): AsyncGenerator<Uint8Array> {
+    const content = await this.#send(`get ${name}`, () => this.#objects.get(name))
+    if (content === undefined) throw new MissingObjectError(this, name)
+    yield content
+  }
+
+  list(folder: string): Promise<StoredObject[]> {
+    return this.#send(`list ${folder}`, () =>
+      [...this.#objects]
+        .filter(([name]) => posix.dirname(name) === (folder || '.'))
+        .map(([name, { length }]) => ({ name, bytes: length })),
+    )
+  }
+
+  async folders(): Promise<string[]> {
+    throw new Error('the simulation knows its folders')
+  }
+
+  async delete(name: string): Promise<void> {
+    await this.#send(`delete ${name}`, () => this.#objects.delete(name))
+  }
+}
+
+function outage(kind: Outage['kind'], weight: number): Fault<Cluster> {
+  return {
+    name: `target-${kind}`,
+    weight,
+    leastNodes: 1,
+    lastsMs: 4000,
+    apply(cluster, dice) {
+      const { outages } = cluster.world.target
+      const begun = { kind, host: dice.chance(0.3) ? cluster.leaderOrAny(dice) : undefined }
+      outages.add(begun)
+      return () => void outages.delete(begun)
+    },
+  }
+}
+
+/** The faults of the archive's target. */
+export const TARGET_FAULTS: readonly Fault<Cluster>[] = [
+  outage('away', 14),
+  outage('slow', 8),
+  outage('loses-acks', 8),
+]
+
+/**
+ * While the target is away, a follower misses some entries, catches up and takes over. Chance rarely combines these, and this takes
+ * most of a run, so it is used only if `--faults` names it.
+ */
+export const LAGGING_SUCCESSOR: Fault<Cluster> = {
+  name: 'lagging-successor',
+  weight: 4,
+  leastNodes: 3,
+  lastsMs: 4000,
+  apply(cluster, dice) {
+    const { outages } = cluster.world.target
+    if (outages.size > 0 || cluster.step?.mirroring.archive === undefined) return undefined
+    const follower = dice.pick(cluster.nodes.filter((node) => node !== cluster.leader))
+    const away = { kind: 'away', host: undefined } as const
+    outages.add(away)
+    follower.crash(false)
+    return () => {
+      follower.start()
+      cluster.events.after(600, () => cluster.leader?.transferLeadership(follower.id))
+      cluster.events.after(1000, () => outages.delete(away))
+    }
+  },
+}

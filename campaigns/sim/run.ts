@@ -1,0 +1,293 @@
+import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
+import type { NodeId } from '../../src/raft/types.ts'
+import { CHECK_MS } from '../../src/replica/lease-keeper.ts'
+import { outsidePromises, runMicrotasks } from './engine/microtasks.ts'
+import type { Plan } from './plan.ts'
+import { problemOf } from './verdict.ts'
+import type { TraceLine } from './trace.ts'
+import type { Breach } from './stage.ts'
+import { World } from './world.ts'
+import type { Recorded } from './workload/client.ts'
+import { LONGEST_TTL_MS } from './workload/lease-holder.ts'
+
+/** What a run came to. */
+export interface RunResult {
+  readonly seed: number
+  readonly breach: Breach | undefined
+  /** Of everything that happened: the same for every run of the seed. */
+  readonly traceHash: string
+  readonly events: number
+  readonly simulatedMs: number
+  readonly realMs: number
+  readonly nodes: number
+  readonly faults: Readonly<Record<string, number>>
+  /** How many operations ended in which way. */
+  readonly outcomes: Readonly<Record<string, number>>
+  /** What became of the states on disk, such as `rows deleted`, and how often. */
+  readonly cleaning: Readonly<Record<string, number>>
+  /** What became of the watches, such as `compacted`, and how often. */
+  readonly watches: Readonly<Record<string, number>>
+  /** What became of those who wanted a lock, such as `granted`, and how often. */
+  readonly turns: Readonly<Record<string, number>>
+  /** What became of fast writes, such as `done when applied`, and how often. */
+  readonly fastWrites: Readonly<Record<string, number>>
+  /** The ways that successful requests took, such as `reads at followers`, and how often. */
+  readonly requests: Readonly<Record<string, number>>
+  /** Role changes, such as `follower → preCandidate`. */
+  readonly transitions: Readonly<Record<string, number>>
+  readonly leaders: number
+  readonly committed: number
+  readonly checks: number
+  readonly history: readonly Recorded[]
+  /** Only in a simulation of recovery: what was exercised, and how often. */
+  readonly recovery?: Readonly<Record<string, number>>
+}
+
+/** A run goes on until so many operations were answered. */
+const LEAST_ANSWERS = 200
+
+/** When all is well again: how long it may take until there is a leader, in election time-outs, and all agree. */
+const ELECTIONS = 20
+const RECOVERY_MS = 6000
+
+/** How long a write may take then, with all that leaves late or is sent again. */
+const WRITE_MS = 500
+/** A watcher may have to find out first that its node is silent, in milliseconds. */
+const NEWS_MS = 10_000
+
+/** The time until somebody who waits for a lock finds out that the node is silent, with a slow clock, in milliseconds. */
+const SILENCE_MS = 5500
+/** The time that one turn may take in the queue for a lock then, in milliseconds. */
+const TURN_MS = 1000
+
+/** A key with this TTL must expire within so many terms, although each is shorter than the TTL. Each counts for a second at least. */
+const RESTARTS = Object.freeze({ ttlMs: 4000, termMs: 2000, terms: 8 })
+
+/** How long a run may take at the most, in milliseconds of virtual time. */
+const LONGEST_MS = 240_000
+
+/** Runs a plan from its beginning to its end, or to the first rule that is broken. */
+export function run(plan: Plan, write?: (line: TraceLine) => void): Promise<RunResult> {
+  return outsidePromises(() => new Run(new World(plan, write)).toItsEnd())
+}
+
+class Run {
+  readonly #world: World
+
+  constructor(world: World) {
+    this.#world = world
+  }
+
+  toItsEnd(): RunResult {
+    const began = performance.now()
+    const world = this.#world
+    for (const node of world.nodes) node.start()
+    runMicrotasks()
+    for (const client of [...world.clients, ...world.unaryClients, ...world.holders, ...world.takers])
+      client.begin()
+    for (const watcher of world.watchers) watcher.begin()
+    runMicrotasks()
+    this.#schedule()
+    this.#until(world.plan.troubleMs)
+    this.#heal()
+    this.#expectLeader()
+    this.#expectLocks()
+    this.#expectService()
+    this.#expectNoLease()
+    this.#expectExpiryDespiteElections()
+    this.#expectResponses()
+    this.#expectAgreement()
+    this.#expectNews()
+    this.#expectLinearizable()
+    return this.#result(performance.now() - began)
+  }
+
+  #schedule(): void {
+    const world = this.#world
+    for (const [id, at] of world.plan.upgrades) world.events.schedule(at, () => world.node(id).upgrade())
+    world.schedule(world.plan.faults, () => world)
+  }
+
+  #until(end: number, done?: () => boolean): boolean {
+    return this.#world.until(end, done)
+  }
+
+  /** Everything that went wrong is put right: from here on the cluster has to serve. */
+  #heal(): void {
+    const { nodes, clients, takers } = this.#world
+    this.#world.endFaults()
+    for (const node of nodes) node.heal()
+    for (const client of [...clients, ...takers]) client.heal()
+    runMicrotasks()
+  }
+
+  #expectLeader(): void {
+    const { events, plan } = this.#world
+    const limit = ELECTIONS * plan.electionMs + RECOVERY_MS
+    const found = this.#until(events.now + limit, () => this.#allFollow() !== undefined)
+    if (!found) this.#world.broken('liveness', `no leader within ${limit} ms after all was well`)
+  }
+
+  /** Whom all nodes follow. */
+  #allFollow(): NodeId | undefined {
+    const { leader, invariants } = this.#world
+    if (leader === undefined) return undefined
+    for (const node of invariants.shadows.values()) {
+      if (!node.up || node.leader !== leader) return undefined
+    }
+    return leader
+  }
+
+  /** The workload has its operations, all of them end, and every client is served. */
+  #expectService(): void {
+    const { events, plan, history } = this.#world
+    const clients = [...this.#world.clients, ...this.#world.unaryClients]
+    if (!this.#until(LONGEST_MS, () => this.#world.answers >= LEAST_ANSWERS)) {
+      this.#world.broken('liveness', `only ${history.length} operations in ${LONGEST_MS} ms`)
+    }
+    for (const client of clients) client.end()
+    const limit = plan.timeoutMs + 2000
+    if (!this.#until(events.now + limit, () => clients.every(({ idle }) => idle))) {
+      this.#world.broken('operations end', 'an operation is still under way, after its deadline')
+    }
+    const unserved = new Map(clients.map((client) => [client, 'no answer']))
+    for (const client of clients) {
+      const probe = async (attempt = 1): Promise<void> => {
+        const outcome = await client.probe({ type: 'put', key: 'probe', value: `${client.name}-${attempt}` })
+        if (outcome.type === 'ok') unserved.delete(client)
+        else {
+          unserved.set(client, outcome.message)
+          await probe(attempt + 1)
+        }
+      }
+      void probe()
+    }
+    runMicrotasks()
+    if (!this.#until(events.now + RECOVERY_MS, () => unserved.size === 0)) {
+      const [[client, why] = []] = unserved
+      this.#world.broken('liveness', `no put of ${client?.name} is served when all is well: ${why}`)
+    }
+  }
+
+  /**
+   * Everybody who wants a lock gets it. Those who died with it keep it until their leases end, and those who wait may first have to find
+   * out that their node is silent.
+   */
+  #expectLocks(): void {
+    const { events, takers } = this.#world
+    const limit = Math.max(this.#leaseLimitMs, SILENCE_MS) + takers.length * TURN_MS
+    if (!this.#until(events.now + limit, () => takers.every(({ isServed }) => isServed)))
+      this.#world.broken('locks', `somebody waits for a lock for ${Math.round(limit)} ms when all is well`)
+  }
+
+  /** The time until a lease has ended that nobody keeps alive: half a second late at the most, and what a write takes. */
+  get #leaseLimitMs(): number {
+    return (LONGEST_TTL_MS + 2 * CHECK_MS) / (1 - this.#world.plan.clockDrift) + WRITE_MS
+  }
+
+  #expectNoLease(): void {
+    const { events, holders, takers, ledger } = this.#world
+    for (const each of [...holders, ...takers]) each.end()
+    runMicrotasks()
+    if (!this.#until(events.now + this.#leaseLimitMs, () => ledger.leased.size === 0))
+      this.#world.broken('leases', `${ledger.leased.size} keys outlive their leases`)
+  }
+
+  /** A long lease expires even if no leader lasts as long as its TTL. */
+  #expectExpiryDespiteElections(): void {
+    const world = this.#world
+    const { events, holders, ledger, nodes } = world
+    if (holders.length === 0 || world.breach !== undefined) return
+    const isNewest = (): boolean => nodes.every((node) => node.replica?.view().featureLevel === NEWEST_LEVEL)
+    this.#until(events.now + RECOVERY_MS, isNewest)
+    let outcome: string | undefined
+    holders[0]!.putLast(RESTARTS.ttlMs).then(
+      () => (outcome = 'stored'),
+      (error: unknown) => (outcome = String(error)),
+    )
+    runMicrotasks()
+    this.#until(events.now + RECOVERY_MS, () => outcome !== undefined)
+    if (outcome !== 'stored') return world.broken('liveness', `no put is served when all is well: ${outcome}`)
+    for (let term = 0; term < RESTARTS.terms; term++) {
+      if (this.#until(events.now + RESTARTS.termMs, () => ledger.leased.size === 0)) return
+      const leader = world.node(world.leader ?? world.ids[0]!)
+      if (leader.crash(false)) leader.start()
+      runMicrotasks()
+      this.#expectLeader()
+    }
+    world.broken(
+      'leases',
+      `a key for ${RESTARTS.ttlMs} ms outlives ${RESTARTS.terms} terms of ${RESTARTS.termMs} ms`,
+    )
+  }
+
+  /** No router has lost a request. A client's own timeout would hide that. */
+  #expectResponses(): void {
+    const { events, nodes } = this.#world
+    const stuck = () => nodes.find(({ requests }) => requests.size > 0)
+    if (this.#until(events.now + RECOVERY_MS, () => stuck() === undefined)) return
+    const [request] = stuck()?.requests ?? []
+    this.#world.broken('operations end', `${stuck()?.id} never finishes a ${request?.method.name}`)
+  }
+
+  /** With nothing under way, all nodes come to the same state. */
+  #expectAgreement(): void {
+    const { events, invariants, nodes } = this.#world
+    const isNewest = (): boolean => nodes.every((node) => node.replica?.view().featureLevel === NEWEST_LEVEL)
+    if (!this.#until(events.now + RECOVERY_MS, isNewest))
+      this.#world.broken('feature levels', 'all nodes know the newest level, and it does not come into force')
+    const agree = (): boolean =>
+      nodes.every(({ id }) => invariants.shadows.get(id)!.machineIndex === invariants.committedIndex)
+    if (!this.#until(events.now + RECOVERY_MS, agree)) {
+      this.#world.broken('liveness', 'the nodes do not come to the same state when all is well')
+      return
+    }
+    const { open } = this.#world.ledger.promised
+    if (open.length > 0) this.#world.broken('acknowledged writes', `fast writes are lost: ${open.join('; ')}`)
+    const hashes = new Set(nodes.map((node) => node.replica?.view().stateHash))
+    if (hashes.size > 1) this.#world.broken('equal state', `the nodes end with ${[...hashes].join(', ')}`)
+  }
+
+  /** With nothing under way, every watcher comes to have all changes. */
+  #expectNews(): void {
+    const { events, watchers } = this.#world
+    if (!this.#until(events.now + NEWS_MS, () => watchers.every(({ isUpToDate }) => isUpToDate)))
+      this.#world.broken('watches', 'a watcher does not get all changes when all is well')
+  }
+
+  #expectLinearizable(): void {
+    if (this.#world.breach !== undefined) return
+    const problem = problemOf(this.#world.history)
+    if (problem !== undefined) this.#world.broken('linearizability', problem)
+  }
+
+  #result(realMs: number): RunResult {
+    const { plan, breach, trace, events, faults, history, invariants, stored } = this.#world
+    const outcomes: Record<string, number> = {}
+    for (const { outcome } of history) {
+      const name = outcome.type === 'ok' ? 'ok' : `${outcome.type} ${outcome.code}`
+      outcomes[name] = (outcomes[name] ?? 0) + 1
+    }
+    return {
+      seed: plan.seed,
+      breach,
+      traceHash: trace.hash,
+      events: events.count,
+      simulatedMs: events.now,
+      realMs,
+      nodes: plan.nodes,
+      faults: Object.fromEntries(faults),
+      outcomes,
+      cleaning: Object.fromEntries(stored.counts),
+      watches: Object.fromEntries(this.#world.watches),
+      turns: Object.fromEntries(this.#world.turns),
+      fastWrites: Object.fromEntries(this.#world.ledger.promised.counts),
+      requests: Object.fromEntries(this.#world.requests),
+      transitions: Object.fromEntries(invariants.transitions),
+      leaders: invariants.leaders.size,
+      committed: invariants.committedIndex,
+      checks: invariants.steps,
+      history,
+    }
+  }
+}

@@ -1,0 +1,130 @@
+import { etcdServices, type EtcdServices } from '../../src/etcd/services.ts'
+import type { NodeConfig } from '../../src/config/config.ts'
+import { SlowLog } from '../../src/replica/diagnosis/slow-log.ts'
+import type { LoadedReplica } from '../../src/replica/loading.ts'
+import type { Replica } from '../../src/replica/replica.ts'
+import type { IncomingStream, StreamHandler } from '../../src/rpc/message-stream.ts'
+import type { UnaryHandler } from '../../src/rpc/unary-call.ts'
+import { Callers } from '../../src/services/callers.ts'
+import { transferAtLeader } from '../../src/services/cluster-service.ts'
+import { ExchangeService } from '../../src/services/exchange-service.ts'
+import { KV_METHODS } from '../../src/services/kv-methods.ts'
+import { membersAtLeader } from '../../src/services/members-service.ts'
+import { RequestObserver } from '../../src/services/observer.ts'
+import type { PeerChannels } from '../../src/services/peer-channels.ts'
+import type { Request } from '../../src/services/request.ts'
+import { Router } from '../../src/services/router.ts'
+import { unaryHandlers } from '../../src/services/unary-service.ts'
+import { watchHandler } from '../../src/services/watch-service.ts'
+import type { ErrorDetail } from '../../src/wire/error-detail.ts'
+import { exchangeMethod, forwardMethod, watchMethod } from '../../src/wire/services.ts'
+import type { Process } from './engine/process.ts'
+import { serveCalls } from './engine/unary.ts'
+
+const ETCD_PATHS = ['Range', 'Put', 'DeleteRange', 'Txn'].map((name) => `/etcdserverpb.KV/${name}`)
+
+/** Sees what passes through the services of one node. */
+export interface ServiceWatcher {
+  attempted(request: Request): void
+  finished(request: Request, error: ErrorDetail | undefined): void
+  /** A frame leaves for a client of the library. */
+  responds(frame: Uint8Array): void
+}
+
+interface ServiceParts {
+  readonly config: NodeConfig
+  readonly process: Process
+  readonly loaded: LoadedReplica
+  readonly replica: Replica
+  readonly channels: PeerChannels
+  readonly logger: ConstructorParameters<typeof SlowLog>[0]
+  /** The user that every caller is authenticated as. */
+  readonly user: string | undefined
+  readonly watcher: ServiceWatcher
+}
+
+/** The handlers of a node's two ports, by path. */
+export interface Services {
+  readonly forClients: Map<string, StreamHandler>
+  readonly forNodes: Map<string, StreamHandler>
+  close(): void
+}
+
+/** Assembles the router and the APIs in front of it, as src/server/services.ts does. */
+export function servicesOf(parts: ServiceParts): Services {
+  const { config, process, loaded, replica, channels, logger, user, watcher } = parts
+  const { id } = config
+  const { clock } = process
+  const callers = new (class extends Callers {
+    override userOf = () => user
+  })(replica)
+  const observer = new (class extends RequestObserver {
+    override attempted(request: Request): void {
+      super.attempted(request)
+      watcher.attempted(request)
+    }
+
+    override finished(request: Request, error?: ErrorDetail): void {
+      super.finished(request, error)
+      watcher.finished(request, error)
+    }
+  })({ id, clock, log: new SlowLog(logger, clock, 0), diagnosis: { batchOf: () => undefined } })
+  const router = new Router({ replica, callers, channels, observer, clock })
+  const exchanges = new ExchangeService({ id, replica, router, callers, channels, clock })
+  replica.onChange(() => process.alive && exchanges.clusterChanged())
+  const exchange = (client: IncomingStream): void => {
+    const send = client.send.bind(client)
+    client.send = (frame) => {
+      watcher.responds(frame)
+      send(frame)
+    }
+    exchanges.handle(client)
+  }
+  const watch = watchHandler({
+    watches: replica.watches,
+    callers,
+    limits: config,
+    cluster: () => replica.cluster,
+  })
+
+  // Loading etcd's .proto files takes longer than some tests, so it waits for the first call.
+  let etcd: EtcdServices | undefined
+  const { identity } = loaded.directory
+  const etcdHandler: UnaryHandler = (call) => {
+    etcd ??= etcdServices({
+      id,
+      clusterId: identity.clusterId,
+      router,
+      atLeader: {
+        members: membersAtLeader(replica, callers, identity),
+        transfer: transferAtLeader(replica, callers),
+      },
+      callers,
+      replica,
+      clock,
+      maxRequestBytes: config.maxValueBytes,
+      maxTxnOps: config.maxTxnOps,
+      writeSnapshot: () => Promise.reject(new Error('snapshots for etcd are not simulated')),
+      tls: { clients: false, nodes: false },
+    })
+    etcd.unary.get(call.path)!(call)
+  }
+  const calls = [...unaryHandlers(router, replica.applied, Object.values(KV_METHODS))]
+  return {
+    forClients: new Map([
+      [exchangeMethod.path, exchange],
+      [watchMethod.path, watch],
+      ...calls.map(([path, handler]) => [path, serveCalls(path, handler, false)] as const),
+      ...ETCD_PATHS.map((path) => [path, serveCalls(path, etcdHandler, false)] as const),
+    ]),
+    forNodes: new Map([
+      [exchangeMethod.path, exchanges.handleRelayed],
+      [forwardMethod.path, exchanges.handleForwarded],
+      ...calls.map(([path, handler]) => [path, serveCalls(path, handler, true)] as const),
+    ]),
+    close() {
+      exchanges.close()
+      replica.watches.close()
+    },
+  }
+}

@@ -1,0 +1,60 @@
+import { fewest } from '../../test/support/fewest.ts'
+import type { PlanOptions, PlannedFault } from './plan.ts'
+import { scenarioOf } from './scenario.ts'
+import type { Breach } from './stage.ts'
+
+/** A run that still breaks the same rule, with less going wrong. */
+export interface Shrunk {
+  readonly options: PlanOptions
+  readonly breach: Breach
+  readonly faults: readonly PlannedFault<never>[]
+  /** How many runs that took. */
+  readonly runs: number
+}
+
+/**
+ * Makes a failing run smaller: it ends right after the breach, and every fault (and every group of them) is left
+ * out whose absence changes nothing. Undefined: the seed does not fail.
+ *
+ * @param said is told how it goes
+ * @param breachIn runs the seed with these options
+ */
+export async function shrink(
+  seed: number,
+  options: PlanOptions,
+  said: (how: string) => void,
+  breachIn = async (tried: PlanOptions) => (await scenarioOf(seed, tried).run()).breach,
+): Promise<Shrunk | undefined> {
+  let runs = 0
+  const breachOf = (tried: PlanOptions): Promise<Breach | undefined> => {
+    runs++
+    return breachIn(tried)
+  }
+  const first = await breachOf(options)
+  if (first === undefined) return undefined
+  let breach = first
+  let best: PlanOptions = {
+    ...options,
+    only: scenarioOf(seed, options).plan.faults.map(({ number }) => number),
+  }
+  const attempt = async (tried: PlanOptions): Promise<boolean> => {
+    const found = await breachOf(tried)
+    if (found?.rule !== first.rule) return false
+    breach = found
+    best = tried
+    said(
+      `${tried.only!.length} faults, ${Math.round(tried.troubleMs ?? 0) / 1000} s: still broken, ${found.rule}`,
+    )
+    return true
+  }
+  const troubleMs = Math.ceil(Math.min(scenarioOf(seed, options).plan.troubleMs, breach.at + 1))
+  await attempt({
+    ...best,
+    troubleMs,
+    only: scenarioOf(seed, best)
+      .plan.faults.filter(({ at }) => at <= breach.at)
+      .map(({ number }) => number),
+  })
+  await fewest(best.only!, (only) => attempt({ ...best, only }))
+  return { options: best, breach, faults: scenarioOf(seed, best).plan.faults, runs }
+}

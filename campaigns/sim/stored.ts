@@ -1,0 +1,119 @@
+import { decodeMeta, keyNumber, Prefix } from '../../src/kv/layout.ts'
+import { RowReader } from '../../src/kv/rows/change.ts'
+import type { NodeId } from '../../src/raft/types.ts'
+import type { Change } from './engine/disk.ts'
+import type { Rows } from './engine/rows.ts'
+import type { Ledger } from './ledger.ts'
+
+const META = String.fromCharCode(Prefix.Meta)
+const ROW = String.fromCharCode(Prefix.Row)
+const AFTER_ROWS = String.fromCharCode(Prefix.Row + 1)
+
+/** A change as a row on disk has it. */
+export interface StoredChange {
+  readonly key: string
+  readonly revision: number
+  /** Undefined: the key was deleted. */
+  readonly value: string | undefined
+  readonly createRevision: number
+  readonly version: number
+}
+
+/** Whether a batch deletes rows of a state, as only a checkpoint does after cleaning. */
+export function cleans(database: string, changes: readonly Change[]): boolean {
+  return (
+    database.startsWith('state-') &&
+    changes.some(([key]) => key === META) &&
+    changes.some(([key, value]) => key.startsWith(ROW) && value === undefined)
+  )
+}
+
+/**
+ * Looks at the states on all disks each time that a checkpoint has cleaned them, or a snapshot has brought them: all that
+ * can be read must be there, and no key that was deleted may be back. It believes no index, only the rows.
+ */
+export class StoredStates {
+  /** How often rows were deleted, changes moved, and so on. */
+  readonly counts = new Map<string, number>()
+  readonly #ledger: Ledger
+  readonly #broken: (rule: string, what: string) => void
+  readonly #decoded = new WeakMap<Uint8Array, readonly StoredChange[]>()
+  /** For each state, the deletions that were the only trace of their keys. */
+  readonly #guards = new Map<string, ReadonlySet<string>>()
+  /** For each state, the revision of its last checkpoint. */
+  readonly #revisions = new Map<string, number>()
+
+  constructor(ledger: Ledger, broken: (rule: string, what: string) => void) {
+    this.#ledger = ledger
+    this.#broken = broken
+  }
+
+  /** A batch is in a node's state on disk, which has these rows now. */
+  written(id: NodeId, database: string, changes: readonly Change[], rows: Rows): void {
+    if (!database.startsWith('state-')) return
+    const name = `${database} of ${id}`
+    this.#countMoved(name, changes)
+    if (!changes.some(([key]) => key === META)) return
+    const isSnapshot = changes.length === 1
+    const deleted = changes.filter(([key, value]) => key.startsWith(ROW) && value === undefined).length
+    const { revision, compactedRevision } = decodeMeta(rows.get(META)!)
+    this.#revisions.set(name, revision)
+    if (deleted === 0 && !isSnapshot) return
+    this.#count('rows deleted', deleted)
+    const stored = this.#changesOf(rows)
+    const problem = this.#ledger.storedProblem(stored, revision, compactedRevision)
+    if (problem !== undefined) this.#broken('stored rows', `${name} at revision ${revision}: ${problem}`)
+    if (isSnapshot && hasGaps(rows)) this.#count('snapshots of cleaned stores', 1)
+    this.#countGuards(name, stored, compactedRevision)
+  }
+
+  #changesOf(rows: Rows): StoredChange[] {
+    return rows.between(ROW, AFTER_ROWS).flatMap((key) => this.#changesIn(rows.get(key)!))
+  }
+
+  #changesIn(row: Uint8Array): readonly StoredChange[] {
+    let changes = this.#decoded.get(row)
+    if (changes === undefined) this.#decoded.set(row, (changes = [...changesIn(row)]))
+    return changes
+  }
+
+  /** Rows with changes from before the last checkpoint have been moved. */
+  #countMoved(state: string, changes: readonly Change[]): void {
+    const last = this.#revisions.get(state) ?? 0
+    for (const [key, value] of changes) {
+      if (!key.startsWith(ROW) || value === undefined) continue
+      this.#count('changes moved', this.#changesIn(value).filter(({ revision }) => revision <= last).length)
+    }
+  }
+
+  #countGuards(state: string, stored: readonly StoredChange[], compactedRevision: number): void {
+    const newest = new Map<string, StoredChange>()
+    for (const change of stored) {
+      if (change.revision > (newest.get(change.key)?.revision ?? 0)) newest.set(change.key, change)
+    }
+    const before = this.#guards.get(state) ?? []
+    this.#count('guards dismissed', [...before].filter((key) => !newest.has(key)).length)
+    const guards = [...newest.values()].filter(
+      ({ value, revision }) => value === undefined && revision <= compactedRevision,
+    )
+    this.#guards.set(state, new Set(guards.map(({ key }) => key)))
+  }
+
+  #count(what: string, times: number): void {
+    if (times > 0) this.counts.set(what, (this.counts.get(what) ?? 0) + times)
+  }
+}
+
+/** The changes in a row of a state. */
+export function* changesIn(row: Uint8Array): Iterable<StoredChange> {
+  for (const change = new RowReader(row); change.next();) {
+    const { revision, createRevision, version } = change
+    yield { key: change.key.toString(), value: change.value?.toString(), revision, createRevision, version }
+  }
+}
+
+/** Whether rows in the middle are missing. */
+function hasGaps(rows: Rows): boolean {
+  const numbers = rows.between(ROW, AFTER_ROWS).map((key) => keyNumber(Buffer.from(key, 'latin1')))
+  return numbers.length > 0 && numbers.at(-1)! - numbers[0]! >= numbers.length
+}

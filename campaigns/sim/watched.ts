@@ -1,0 +1,256 @@
+import type { RangeQuery } from '../../src/wire/range.ts'
+import type { PresentRows } from '../../src/kv/rows/row-directory.ts'
+import type { RetentionPolicy } from '../../src/kv/history/retention.ts'
+import type {
+  ApplyResult,
+  Checkpoint,
+  HeldLease,
+  PastRead,
+  RangeRead,
+  StateMachine,
+} from '../../src/kv/types.ts'
+import type { Reach } from '../../src/kv/rights.ts'
+import type { KeyEntry } from '../../src/wire/types.ts'
+import type { Message } from '../../src/raft/messages.ts'
+import type { PlacedConfiguration } from '../../src/raft/configuration.ts'
+import type { LogEntry, LogIndex, LogPosition, NodeId } from '../../src/raft/types.ts'
+import type {
+  Peer,
+  SnapshotSource,
+  SnapshotTransfer,
+  Refusal,
+  Transport,
+  TransportHandler,
+} from '../../src/transport/transport.ts'
+
+export interface MachineWatcher {
+  applied(entry: LogEntry, result: ApplyResult, hash: string): void
+  checkpointWritten(index: LogIndex): void
+}
+
+/** The state machine, with somebody who looks at every apply. */
+export class WatchedMachine implements StateMachine {
+  readonly #machine: StateMachine
+  readonly #watcher: MachineWatcher
+  #frozen: Checkpoint | undefined
+
+  constructor(machine: StateMachine, watcher: MachineWatcher) {
+    this.#machine = machine
+    this.#watcher = watcher
+  }
+
+  applyPart(entry: LogEntry): ApplyResult | undefined {
+    const result = this.#machine.applyPart(entry)
+    if (result !== undefined) this.#watcher.applied(entry, result, this.#machine.stateHash())
+    return result
+  }
+
+  get isBusy(): boolean {
+    return this.#machine.isBusy
+  }
+
+  get applied(): LogPosition {
+    return this.#machine.applied
+  }
+
+  get configuration(): PlacedConfiguration | undefined {
+    return this.#machine.configuration
+  }
+
+  get revision(): number {
+    return this.#machine.revision
+  }
+
+  get compactedRevision(): number {
+    return this.#machine.compactedRevision
+  }
+
+  get rights() {
+    return this.#machine.rights
+  }
+
+  get events() {
+    return this.#machine.events
+  }
+
+  get mirroring() {
+    return this.#machine.mirroring
+  }
+
+  keysFrom(from: Uint8Array, most: number) {
+    return this.#machine.keysFrom(from, most)
+  }
+
+  get lineage() {
+    return this.#machine.lineage
+  }
+
+  get featureLevel(): number {
+    return this.#machine.featureLevel
+  }
+
+  get clusterTimeMs(): number {
+    return this.#machine.clusterTimeMs
+  }
+
+  get indexUse() {
+    return this.#machine.indexUse
+  }
+
+  get historyUse() {
+    return this.#machine.historyUse
+  }
+
+  get cacheUse() {
+    return this.#machine.cacheUse
+  }
+
+  get sessionCount(): number {
+    return this.#machine.sessionCount
+  }
+
+  isSafeSession(id: number, user: string | undefined): boolean {
+    return this.#machine.isSafeSession(id, user)
+  }
+
+  hasRoom(session: number): boolean {
+    return this.#machine.hasRoom(session)
+  }
+
+  get leases() {
+    return this.#machine.leases
+  }
+
+  keysOf(lease: HeldLease): readonly Uint8Array[] {
+    return this.#machine.keysOf(lease)
+  }
+
+  keysBeyond(lease: HeldLease, reach: Reach | undefined): readonly Uint8Array[] {
+    return this.#machine.keysBeyond(lease, reach)
+  }
+
+  keysOfOthers(lease: HeldLease, reach: Reach | undefined): readonly Uint8Array[] {
+    return this.#machine.keysOfOthers(lease, reach)
+  }
+
+  get unwrittenBytes(): number {
+    return this.#machine.unwrittenBytes
+  }
+
+  get unwrittenMemoryBytes(): number {
+    return this.#machine.unwrittenMemoryBytes
+  }
+
+  get space() {
+    return this.#machine.space
+  }
+
+  rowRanges() {
+    return this.#machine.rowRanges()
+  }
+
+  stateHash(): string {
+    return this.#machine.stateHash()
+  }
+
+  get(key: Uint8Array): KeyEntry | undefined {
+    return this.#machine.get(key)
+  }
+
+  readAt(keys: readonly Uint8Array[], revision: number, maxBytes: number): PastRead {
+    return this.#machine.readAt(keys, revision, maxBytes)
+  }
+
+  changesFrom(revision: number, shown?: number): ReturnType<StateMachine['changesFrom']> {
+    return this.#machine.changesFrom(revision, shown)
+  }
+
+  replacedAt(place: number): ReturnType<StateMachine['replacedAt']> {
+    return this.#machine.replacedAt(place)
+  }
+
+  readRange(query: RangeQuery, revision: number, maxBytes: number): RangeRead {
+    return this.#machine.readRange(query, revision, maxBytes)
+  }
+
+  compactionTarget(policy: RetentionPolicy): number | undefined {
+    return this.#machine.compactionTarget(policy)
+  }
+
+  freeze(): Checkpoint | undefined {
+    const checkpoint = this.#machine.freeze()
+    if (checkpoint !== undefined) this.#frozen = checkpoint
+    return checkpoint
+  }
+
+  checkpointWritten(): boolean {
+    if (!this.#machine.checkpointWritten()) return false
+    if (this.#frozen!.isWhole) this.#watcher.checkpointWritten(this.#frozen!.upTo.index)
+    return true
+  }
+
+  tidy(): boolean {
+    return this.#machine.tidy()
+  }
+
+  presentRows(): PresentRows {
+    return this.#machine.presentRows()
+  }
+}
+
+export interface TransportWatcher {
+  sent(message: Message): void
+  received(message: Message): void
+  /** The features that this node's release knows. It makes no use of any others that a peer announces. */
+  readonly features: readonly string[]
+}
+
+/** The transport, with somebody who looks at every message. */
+export class WatchedTransport implements Transport {
+  readonly #transport: Transport
+  readonly #watcher: TransportWatcher
+
+  constructor(transport: Transport, watcher: TransportWatcher) {
+    this.#transport = transport
+    this.#watcher = watcher
+  }
+
+  start(handler: TransportHandler): Promise<void> {
+    const watcher = this.#watcher
+    const understood = (peer: Peer): Peer => ({
+      ...peer,
+      features: peer.features.filter((feature) => watcher.features.includes(feature)),
+    })
+    return this.#transport.start({
+      snapshots: handler.snapshots,
+      greeting: () => handler.greeting(),
+      admit: (peer) => handler.admit(understood(peer)),
+      judged: (by, verdict) => handler.judged(by, verdict),
+      receive(messages, from, logBatch) {
+        for (const message of messages) watcher.received(message)
+        return handler.receive(messages, from, logBatch)
+      },
+      alive: (id) => handler.alive(id),
+      logBatch: () => handler.logBatch(),
+      connected: (peer) => handler.connected(understood(peer)),
+      disconnected: (id, reason, refused) => handler.disconnected(id, reason, refused),
+    })
+  }
+
+  send(messages: readonly Message[]): void {
+    for (const message of messages) this.#watcher.sent(message)
+    this.#transport.send(messages)
+  }
+
+  follow(peers: ReadonlyMap<NodeId, string>): void {
+    this.#transport.follow(peers)
+  }
+
+  sendSnapshot(to: NodeId, source: SnapshotSource): SnapshotTransfer {
+    return this.#transport.sendSnapshot(to, source)
+  }
+
+  close(lastWord?: Refusal): Promise<void> {
+    return this.#transport.close(lastWord)
+  }
+}

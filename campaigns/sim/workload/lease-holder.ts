@@ -1,0 +1,106 @@
+import type { BalsaClient } from '../../../src/client/client.ts'
+import type { Lease } from '../../../src/client/leases.ts'
+import { BalsaError } from '../../../src/errors.ts'
+import { Dice } from '../engine/dice.ts'
+import { Process } from '../engine/process.ts'
+import type { LedgerChange } from '../ledger-types.ts'
+import { clockRateOf } from '../plan.ts'
+import type { World } from '../world.ts'
+import { libraryIn } from './library.ts'
+import { APART } from './operation.ts'
+
+/** The longest time to live of a lease, in milliseconds. */
+export const LONGEST_TTL_MS = 4000
+
+/**
+ * Holds a lease with a key, revokes it or lets go of it, and takes the next. Puts keys that are deleted after a time, too. No key
+ * may go while its holder can still count on it.
+ */
+export class LeaseHolder {
+  readonly name: string
+  readonly #world: World
+  readonly #process: Process
+  readonly #client: BalsaClient
+  readonly #dice: Dice
+  /** For each key that was put, whether it may have expired by now. */
+  readonly #mayExpire = new Map<string, () => boolean>()
+  #over = false
+
+  constructor(world: World, name: string) {
+    this.name = name
+    this.#world = world
+    this.#dice = Dice.of(world.plan.seed, `lease holder ${name}`)
+    this.#process = new Process(name, world.events)
+    this.#process.clock.setRate(clockRateOf(world.plan, name))
+    this.#client = libraryIn(this.#process, world, world.ids, this.#dice)
+  }
+
+  begin(): void {
+    void this.#hold()
+    void this.#putForATime()
+  }
+
+  /** Takes no more leases, and keeps none alive. */
+  end(): void {
+    this.#over = true
+    void this.#client.close()
+  }
+
+  /** A key was changed in the committed log. Its holder only puts it, so it is deleted by the end of its lease. */
+  changed({ key, now }: LedgerChange): void {
+    const mayExpire = now.value === undefined ? this.#mayExpire.get(key) : undefined
+    if (mayExpire !== undefined && !mayExpire()) this.#world.broken('leases', `${key} has expired too early`)
+  }
+
+  async #hold(): Promise<void> {
+    for (let number = 1; !this.#over; number++) {
+      const ttlMs = Math.round(this.#dice.between(1000, LONGEST_TTL_MS))
+      await this.#try(async () => {
+        const lease = await this.#client.lease({ ttlMs })
+        const key = `${APART}${this.name}-${number}`
+        this.#mayExpire.set(key, () => lease.signal.aborted)
+        await this.#client.put(key, key, { leaseId: lease.id })
+        await this.#sleep(this.#dice.exponential(2 * LONGEST_TTL_MS))
+        await this.#letGo(lease)
+      })
+    }
+  }
+
+  async #letGo(lease: Lease): Promise<void> {
+    if (this.#dice.chance(0.5)) await lease.revoke()
+  }
+
+  async #putForATime(): Promise<void> {
+    for (let number = 1; !this.#over; number++) {
+      const ttlMs = Math.round(this.#dice.between(10, LONGEST_TTL_MS))
+      await this.#try(() => this.#putFor(`${number}`, ttlMs))
+    }
+  }
+
+  #putFor(name: string, ttlMs: number, client = this.#client): Promise<unknown> {
+    const key = `${APART}${this.name}-${name} for ${ttlMs} ms`
+    const end = this.#world.events.now + ttlMs / (1 + this.#world.plan.clockDrift)
+    this.#mayExpire.set(key, () => this.#world.events.now >= end)
+    return client.put(key, key, { ttlMs })
+  }
+
+  /** After `end`: puts one more key that expires. Resolves once it is stored. */
+  async putLast(ttlMs: number): Promise<void> {
+    const client = libraryIn(this.#process, this.#world, this.#world.ids, this.#dice)
+    await this.#putFor('last', ttlMs, client).finally(() => client.close())
+  }
+
+  /** Whatever fails, goes on after a while. */
+  async #try(work: () => Promise<unknown>): Promise<void> {
+    try {
+      await work()
+    } catch (error) {
+      if (!(error instanceof BalsaError)) throw error
+    }
+    await this.#sleep(this.#dice.exponential(500))
+  }
+
+  #sleep(milliseconds: number): Promise<void> {
+    return new Promise((resolve) => this.#process.clock.after(milliseconds, resolve))
+  }
+}

@@ -1,0 +1,55 @@
+import { BalsaClient } from '../../../src/client/client.ts'
+import { UnavailableError } from '../../../src/errors.ts'
+import type { NodeId } from '../../../src/raft/types.ts'
+import { exchangeMethod, watchMethod } from '../../../src/wire/services.ts'
+import { clientAddress } from '../engine/addresses.ts'
+import type { Dice } from '../engine/dice.ts'
+import { CLIENT_PATIENCE_MS, type Network } from '../engine/network.ts'
+import type { Process } from '../engine/process.ts'
+import type { Plan } from '../plan.ts'
+
+/**
+ * The real client library in a simulated process.
+ *
+ * @param known the nodes that it is told of
+ * @param watchMoved is called when a watch has connected to a node, and after each message for it
+ */
+export function libraryIn(
+  process: Process,
+  { plan, network }: { readonly plan: Pick<Plan, 'timeoutMs'>; readonly network: Pick<Network, 'dialer'> },
+  known: readonly NodeId[],
+  dice: Dice,
+  watchMoved?: () => void,
+): BalsaClient {
+  const dial = network.dialer(process, CLIENT_PATIENCE_MS)
+  return new BalsaClient(
+    { endpoints: known.map(clientAddress), timeoutMs: plan.timeoutMs },
+    {
+      connector: {
+        connect: (endpoint, listener) => dial(endpoint, exchangeMethod.path, listener),
+        watch: (endpoint, listener) => {
+          watchMoved?.()
+          const message = (bytes: Uint8Array): void => {
+            listener.message(bytes)
+            watchMoved?.()
+          }
+          return dial(endpoint, watchMethod.path, { ...listener, message })
+        },
+        status: async (endpoint) => {
+          throw new UnavailableError(`${endpoint} is simulated and has no status`)
+        },
+        askMembers: async (endpoint) => {
+          throw new UnavailableError(`${endpoint} is simulated and tells no members`)
+        },
+        issueToken: async (endpoint) => {
+          throw new UnavailableError(`${endpoint} is simulated and makes no tokens`)
+        },
+        transferLeadership: async (endpoint) => {
+          throw new UnavailableError(`${endpoint} is simulated: a fault has it hand over`)
+        },
+      },
+      clock: process.clock,
+      random: () => dice.unit(),
+    },
+  )
+}

@@ -1,0 +1,172 @@
+import type { BalsaClient } from '../../../src/client/client.ts'
+import type { Entry } from '../../../src/client/results.ts'
+import { BalsaError } from '../../../src/errors.ts'
+
+export type Condition =
+  { readonly value: string } | { readonly modRevision: number } | { readonly absent: true }
+
+/** Keys that begin with this are not in the history. Those who write them check what they are told themselves. */
+export const APART = 'apart '
+
+/** What a client asks for. Values are unique within a run. */
+export type Asked =
+  | {
+      readonly type: 'put'
+      readonly key: string
+      readonly value: string
+      readonly fast?: boolean
+      /** The answer does not say what was replaced. */
+      readonly withoutPrevious?: boolean
+    }
+  | { readonly type: 'putMany'; readonly puts: readonly [string, string][]; readonly fast?: boolean }
+  | { readonly type: 'delete'; readonly key: string; readonly fast?: boolean }
+  | { readonly type: 'cas'; readonly key: string; readonly expected: Condition; readonly value: string }
+  | { readonly type: 'compact'; readonly revision: number }
+  | {
+      readonly type: 'get'
+      readonly keys: readonly string[]
+      readonly stale: boolean
+      /** The leader's lease is enough. It promises the same as a round. */
+      readonly underLease?: boolean
+      /** As the keys were then; absent: as they are. */
+      readonly revision?: number
+    }
+  /** If the condition holds for the key, puts it and deletes all keys with the prefix; else reads the key. */
+  | {
+      readonly type: 'transaction'
+      readonly key: string
+      readonly expected: Condition
+      readonly value: string
+      readonly prefix: string
+    }
+  /** All keys with a prefix, in small pages. */
+  | {
+      readonly type: 'scan'
+      readonly prefix: string
+      readonly pageSize: number
+      readonly underLease?: boolean
+    }
+
+/** What it was told. */
+export interface Answer {
+  /** The store's, after a write or at a read. */
+  readonly revision: number
+  readonly succeeded?: boolean
+  /** Of a read, in the order of its keys; undefined: there was no such key. */
+  readonly entries?: readonly (Seen | undefined)[]
+  /** Of a transaction: the keys that it deleted. */
+  readonly deleted?: readonly string[]
+  /** Of a scan: whose entries those are. Of a transaction: what was left of what it deleted. */
+  readonly keys?: readonly string[]
+  /** Of a comparison that did not hold: what was there. */
+  readonly current?: Seen | undefined
+  /** Of a put, a deletion or a comparison that held: what was replaced. */
+  readonly previous?: Seen | undefined
+}
+
+/** A key as it was seen. */
+export interface Seen {
+  readonly value: string
+  readonly createRevision: number
+  readonly modRevision: number
+  readonly version: number
+}
+
+/** `failed`: it certainly did not happen. `unknown`: it may have. */
+export type Outcome =
+  | { readonly type: 'ok'; readonly answer: Answer }
+  | { readonly type: 'failed' | 'unknown'; readonly code: string; readonly message: string }
+
+/** True for a fast write. Its answer says nothing but that it is done. */
+export function isFast(asked: Asked): boolean {
+  return 'fast' in asked && asked.fast === true
+}
+
+/** True unless it only reads. */
+export function isWrite({ type }: Asked): boolean {
+  return type !== 'get' && type !== 'scan'
+}
+
+/** The answer to a fast write. */
+const DONE: Answer = Object.freeze({ revision: 0 })
+
+/** Asks a client, and says how that ended. */
+export async function ask(client: BalsaClient, asked: Asked): Promise<Outcome> {
+  try {
+    return { type: 'ok', answer: await answerOf(client, asked) }
+  } catch (error) {
+    if (!(error instanceof BalsaError)) throw error
+    const { outcomeUnknown, code, message } = error
+    return { type: outcomeUnknown ? 'unknown' : 'failed', code, message }
+  }
+}
+
+async function answerOf(client: BalsaClient, asked: Asked): Promise<Answer> {
+  switch (asked.type) {
+    case 'put': {
+      if (asked.fast) return client.put(asked.key, asked.value, { fast: true }).then(() => DONE)
+      const { revision, previous } = await client.put(asked.key, asked.value, { previous: true })
+      return { revision, previous: seen(previous) }
+    }
+    case 'putMany':
+      if (asked.fast) return client.putMany(asked.puts, { fast: true }).then(() => DONE)
+      return client.putMany(asked.puts)
+    case 'delete': {
+      if (asked.fast) return client.delete(asked.key, { fast: true }).then(() => DONE)
+      const { revision, deleted, previous } = await client.delete(asked.key, { previous: true })
+      return { revision, succeeded: deleted, previous: seen(previous) }
+    }
+    case 'cas': {
+      const { key, expected, value } = asked
+      const result = await client.cas(key, expected, value, { previous: true })
+      return { ...result, current: seen(result.current), previous: seen(result.previous) }
+    }
+    case 'compact':
+      return client.compact(asked.revision)
+    case 'get': {
+      const consistency = asked.stale ? 'stale' : asked.underLease ? 'lease' : 'linearizable'
+      const past = asked.revision
+      const { revision, entries } = await client.read(asked.keys, { consistency, revision: past })
+      return { revision, entries: entries.map(seen) }
+    }
+    case 'transaction': {
+      const { key, expected, value, prefix } = asked
+      const { revision, succeeded, results } = await client.transaction({
+        if: ['absent' in expected ? { key, exists: false } : { key, ...expected }],
+        then: [{ put: key, value }, { delete: { prefix }, previous: true }, { scan: { prefix } }],
+        else: [{ get: key }],
+      })
+      const [first, deletion, after] = results as [
+        { entry?: Entry },
+        { previous: Entry[] },
+        { entries: Entry[] },
+      ]
+      if (!succeeded) return { revision, succeeded, current: seen(first.entry) }
+      return {
+        revision,
+        succeeded,
+        deleted: deletion.previous.map(nameOf),
+        keys: after.entries.map(nameOf),
+      }
+    }
+    case 'scan': {
+      const { prefix, pageSize, underLease } = asked
+      const consistency = underLease ? 'lease' : 'linearizable'
+      const scan = client.scan({ prefix }, { pageSize, consistency })
+      const found: Entry[] = []
+      for await (const entry of scan) found.push(entry)
+      const keys = found.map(nameOf)
+      return { revision: scan.revision!, keys, entries: found.map(seen) }
+    }
+  }
+}
+
+function seen(entry: Entry | undefined): Seen | undefined {
+  if (entry === undefined) return undefined
+  const { createRevision, modRevision, version } = entry
+  return { value: entry.text(), createRevision, modRevision, version }
+}
+
+function nameOf({ key }: Entry): string {
+  return Buffer.from(key).toString()
+}

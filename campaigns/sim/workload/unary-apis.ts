@@ -1,0 +1,202 @@
+import { errors } from '../../../src/etcd/errors.ts'
+import { loadEtcdProtos, methodsOf } from '../../../src/etcd/messages.ts'
+import type { Headers } from '../../../src/rpc/http2/headers.ts'
+import type { StreamStatus } from '../../../src/rpc/message-stream.ts'
+import { methodOfRead, methodOfWrite } from '../../../src/services/kv-methods.ts'
+import { errorIn } from '../../../src/wire/error-detail.ts'
+import { WHOLE_RANGE } from '../../../src/wire/range.ts'
+import type { ReadRequest } from '../../../src/wire/reads.ts'
+import type { KeyEntry, Operation } from '../../../src/wire/types.ts'
+import { commandOf, NO_SESSION } from '../../../src/wire/unary/header.ts'
+import type { Answer, Asked, Condition, Seen } from './operation.ts'
+
+/** An operation as one unary call, without a session. */
+export interface Translation {
+  readonly path: string
+  readonly request: Uint8Array
+  answerOf(response: Uint8Array): Answer
+  /** True if the error promises that nothing was executed. */
+  isRefusal(why: StreamStatus, trailers: Headers | undefined): boolean
+}
+
+const bytes = (text: string): Buffer => Buffer.from(text)
+const text = (data: Uint8Array): string => Buffer.from(data).toString()
+
+/** The end of the range of keys with a prefix. All keys are ASCII. */
+const endOf = (prefix: string): Buffer => Buffer.concat([bytes(prefix), Buffer.of(0xff)])
+
+// ---- Balsa's API ----
+
+/** Translates an operation for `balsa.v1.Kv`. */
+export function forBalsa(asked: Asked): Translation {
+  switch (asked.type) {
+    case 'put': {
+      const previous = asked.withoutPrevious !== true
+      return write({ type: 'put', key: bytes(asked.key), value: bytes(asked.value), previous })
+    }
+    case 'putMany':
+      return write({
+        type: 'putMany',
+        puts: asked.puts.map(([key, value]) => ({ key: bytes(key), value: bytes(value) })),
+      })
+    case 'delete':
+      return write({ type: 'delete', key: bytes(asked.key), previous: true })
+    case 'get': {
+      const consistency = asked.stale ? 'stale' : asked.underLease ? 'lease' : 'linearizable'
+      return read({ keys: asked.keys.map(bytes), consistency, revision: 0 })
+    }
+    case 'scan': {
+      const range = { ...WHOLE_RANGE, from: bytes(asked.prefix), to: endOf(asked.prefix) }
+      return read({ keys: [], range, consistency: 'linearizable', revision: 0 })
+    }
+    default:
+      throw new Error(`${asked.type} is not translated for Balsa's unary API`)
+  }
+}
+
+function write(operation: Operation): Translation {
+  const { path, request, response } = methodOfWrite(operation)
+  return {
+    path,
+    request: request.encode(commandOf(NO_SESSION, operation)),
+    answerOf(encoded) {
+      const { revision, succeeded, current } = response.decode(encoded)
+      return { revision, succeeded, previous: seenOf(current) }
+    },
+    isRefusal: isNotExecuted,
+  }
+}
+
+function read(body: ReadRequest): Translation {
+  const { path, request, response } = methodOfRead(body)
+  return {
+    path,
+    request: request.encode(body),
+    answerOf(encoded) {
+      const { revision, entries } = response.decode(encoded)
+      const found = [...entries]
+      const keys = body.range === undefined ? {} : { keys: found.map((entry) => text(entry!.key)) }
+      return { revision, entries: found.map(seenOf), ...keys }
+    },
+    isRefusal: isNotExecuted,
+  }
+}
+
+function isNotExecuted(_why: StreamStatus, trailers: Headers | undefined): boolean {
+  return errorIn(trailers)?.notExecuted === true
+}
+
+function seenOf(entry: KeyEntry | undefined): Seen | undefined {
+  if (entry === undefined) return undefined
+  const { value, createRevision, modRevision, version } = entry
+  return { value: text(value), createRevision, modRevision, version }
+}
+
+// ---- etcd's API ----
+
+interface KeyValue {
+  readonly key: Uint8Array
+  readonly value: Uint8Array
+  readonly create_revision: string
+  readonly mod_revision: string
+  readonly version: string
+}
+
+/** The fields of all responses that are read here. Each has only its own. */
+interface EtcdResponse {
+  readonly header: { readonly revision: string }
+  readonly kvs: readonly KeyValue[]
+  readonly prev_kv: KeyValue | null
+  readonly prev_kvs: readonly KeyValue[]
+  readonly deleted: string
+  readonly succeeded: boolean
+  readonly responses: readonly Readonly<Record<'response_range' | 'response_delete_range', EtcdResponse>>[]
+}
+
+/** After these errors, etcd's clients assume that nothing was done. */
+const ETCD_REFUSALS = [errors.noLeader, errors.tooManyRequests, errors.noSpace].map(({ message }) => message)
+
+/** Translates an operation for `etcdserverpb.KV`. */
+export function forEtcd(asked: Asked): Translation {
+  switch (asked.type) {
+    case 'put': {
+      const put = { key: bytes(asked.key), value: bytes(asked.value) }
+      const request = asked.withoutPrevious ? put : { ...put, prev_kv: true }
+      return etcd('Put', request, ({ prev_kv }) => ({ previous: seenInEtcd(prev_kv) }))
+    }
+    case 'delete':
+      return etcd('DeleteRange', { key: bytes(asked.key), prev_kv: true }, ({ deleted, prev_kvs }) => ({
+        succeeded: deleted !== '0',
+        previous: seenInEtcd(prev_kvs[0]),
+      }))
+    case 'get': {
+      const request = { key: bytes(asked.keys[0]!), ...(asked.stale && { serializable: true }) }
+      return etcd('Range', request, ({ kvs }) => ({ entries: [seenInEtcd(kvs[0])] }))
+    }
+    case 'scan':
+      return etcd('Range', rangeOf(asked.prefix), ({ kvs }) => ({
+        keys: namesOf(kvs),
+        entries: kvs.map(seenInEtcd),
+      }))
+    case 'transaction': {
+      const key = bytes(asked.key)
+      const request = {
+        compare: [{ key, ...comparisonOf(asked.expected) }],
+        success: [
+          { request_put: { key, value: bytes(asked.value) } },
+          { request_delete_range: { ...rangeOf(asked.prefix), prev_kv: true } },
+          { request_range: rangeOf(asked.prefix) },
+        ],
+        failure: [{ request_range: { key } }],
+      }
+      return etcd('Txn', request, ({ succeeded, responses: [first, deletion, after] }) => {
+        if (!succeeded) return { succeeded, current: seenInEtcd(first!.response_range.kvs[0]) }
+        const deleted = namesOf(deletion!.response_delete_range.prev_kvs)
+        return { succeeded, deleted, keys: namesOf(after!.response_range.kvs) }
+      })
+    }
+    default:
+      throw new Error(`${asked.type} is not translated for etcd's API`)
+  }
+}
+
+function etcd(
+  name: string,
+  request: object,
+  answerOf: (response: EtcdResponse) => Omit<Answer, 'revision'>,
+): Translation {
+  const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.KV')[name]!
+  return {
+    path: method.path,
+    request: method.requestSerialize(request),
+    answerOf(encoded) {
+      const response = method.responseDeserialize(Buffer.from(encoded)) as EtcdResponse
+      return { revision: Number(response.header.revision), ...answerOf(response) }
+    },
+    isRefusal: ({ details }) => ETCD_REFUSALS.includes(details),
+  }
+}
+
+function rangeOf(prefix: string): object {
+  return { key: bytes(prefix), range_end: endOf(prefix) }
+}
+
+function comparisonOf(expected: Condition): object {
+  if ('absent' in expected) return { target: 'VERSION', version: 0 }
+  if ('value' in expected) return { target: 'VALUE', value: bytes(expected.value) }
+  return { target: 'MOD', mod_revision: expected.modRevision }
+}
+
+function namesOf(entries: readonly KeyValue[]): string[] {
+  return entries.map(({ key }) => text(key))
+}
+
+function seenInEtcd(entry: KeyValue | null | undefined): Seen | undefined {
+  if (entry === null || entry === undefined) return undefined
+  return {
+    value: text(entry.value),
+    createRevision: Number(entry.create_revision),
+    modRevision: Number(entry.mod_revision),
+    version: Number(entry.version),
+  }
+}

@@ -1,0 +1,169 @@
+import type { ApplyResult, StateMachine } from '../../src/kv/types.ts'
+import type { Message } from '../../src/raft/messages.ts'
+import type { LogEntry, NodeId } from '../../src/raft/types.ts'
+import type { Request } from '../../src/services/request.ts'
+import { decodePeerFrame } from '../../src/wire/message.ts'
+import { connectMethod } from '../../src/wire/services.ts'
+import { Dice } from './engine/dice.ts'
+import { Network } from './engine/network.ts'
+import type { FaultTarget } from './faults/fault.ts'
+import { Invariants } from './invariants.ts'
+import { effectsOf, Ledger } from './ledger.ts'
+import type { LedgerPosition } from './ledger-types.ts'
+import { type NodeHost, SimulatedNode } from './node.ts'
+import type { Plan } from './plan.ts'
+import { Stage } from './stage.ts'
+import type { TraceLine } from './trace.ts'
+import { StoredStates } from './stored.ts'
+import { SimulatedClient, type Recorded } from './workload/client.ts'
+import { LockTaker } from './locks/lock-taker.ts'
+import { WatchedLock } from './locks/watched-lock.ts'
+import { LeaseHolder } from './workload/lease-holder.ts'
+import { APART, isFast } from './workload/operation.ts'
+import { UnaryClient } from './workload/unary-client.ts'
+import { SimulatedWatcher } from './workload/watcher.ts'
+
+/** A whole cluster with its clients, network and disks, and everybody who watches it. */
+export class World extends Stage implements FaultTarget, NodeHost {
+  readonly plan: Plan
+  readonly network: Network
+  readonly invariants: Invariants
+  readonly ledger: Ledger
+  readonly stored: StoredStates
+  readonly ids: readonly NodeId[]
+  /** All clients that faults can cut off. */
+  readonly clientNames: readonly string[]
+  readonly nodes: readonly SimulatedNode[]
+  readonly clients: readonly SimulatedClient[]
+  readonly unaryClients: readonly UnaryClient[]
+  readonly holders: readonly LeaseHolder[]
+  readonly takers: readonly LockTaker[]
+  /** What the takers compete for. */
+  readonly locks: readonly WatchedLock[]
+  /** One in the process of each client. */
+  readonly watchers: readonly SimulatedWatcher[]
+  readonly history: Recorded[] = []
+  /** How many of these were answered. */
+  answers = 0
+  /** What became of the watches, and how often. */
+  readonly watches = new Map<string, number>()
+  /** What became of those who wanted a lock, and how often. */
+  readonly turns = new Map<string, number>()
+  /** The ways that successful requests took, and how often. */
+  readonly requests = new Map<string, number>()
+  /** The nodes that a fault keeps as learners for now. */
+  readonly readReplicas = new Set<NodeId>()
+  readonly #awaitingWrite: ((key: string) => void)[] = []
+
+  constructor(plan: Plan, write?: (line: TraceLine) => void) {
+    super(write)
+    this.plan = plan
+    this.ids = Array.from({ length: plan.nodes }, (_, i) => `n${i + 1}`)
+    const clients = Array.from({ length: plan.clients }, (_, i) => `c${i + 1}`)
+    const takers = Array.from({ length: plan.lockTakers }, (_, i) => `t${i + 1}`)
+    const unary = Array.from({ length: plan.unaryClients }, (_, i) => `u${i + 1}`)
+    this.clientNames = [...clients, ...takers, ...unary]
+    const broken = (rule: string, what: string): void => this.broken(rule, what)
+    this.invariants = new Invariants(this.ids, broken)
+    this.locks = [1, 2].map((number) => new WatchedLock(`${APART}lock ${number}`, broken))
+    this.ledger = new Ledger(broken, (change) => {
+      for (const each of [...this.holders, ...this.locks]) each.changed(change)
+    })
+    this.stored = new StoredStates(this.ledger, broken)
+    this.network = new Network(this.events, Dice.of(plan.seed, 'network'), plan.latencyMs, {
+      delivered: (from, to, frame, path) => {
+        this.trace.frame(from, to, frame)
+        const onOlderCopy = this.nodes.some((node) => node.id === from && node.onOlderCopy)
+        if (onOlderCopy && path === connectMethod.path && decodePeerFrame(frame).messages.some(isPromise)) {
+          this.broken('older copies', `${from} takes part`)
+        }
+      },
+      lost: (from, to, frame) => this.trace.lost(from, to, frame),
+    })
+    this.nodes = this.ids.map((id) => new SimulatedNode(this, id))
+    this.clients = clients.map((name) => new SimulatedClient(this, name))
+    const homes = Dice.of(plan.seed, 'unary clients').shuffled(this.nodes)
+    this.unaryClients = unary.map((name, i) => new UnaryClient(this, name, homes[i]!))
+    const holders = Array.from({ length: plan.leaseHolders }, (_, i) => `h${i + 1}`)
+    this.holders = holders.map((name) => new LeaseHolder(this, name))
+    this.takers = takers.map((name) => new LockTaker(this, name))
+    this.watchers = this.clients.map(({ process }) => new SimulatedWatcher(this, process))
+  }
+
+  node(id: NodeId): SimulatedNode {
+    return this.nodes[this.ids.indexOf(id)]!
+  }
+
+  anyNode(dice: Dice): NodeId {
+    return dice.pick(this.ids)
+  }
+
+  /** The leader of the newest term, if one is up. */
+  get leader(): NodeId | undefined {
+    let found: NodeId | undefined
+    let newest = -1
+    for (const { id, role, term, up } of this.invariants.shadows.values()) {
+      if (!up || role !== 'leader' || term <= newest) continue
+      found = id
+      newest = term
+    }
+    return found
+  }
+
+  /** Faults hit the leader more often than chance would. */
+  leaderOrAny(dice: Dice): NodeId {
+    const leader = this.leader
+    return leader !== undefined && dice.chance(0.6) ? leader : this.anyNode(dice)
+  }
+
+  /** A session that exists, or existed. */
+  anySession(dice: Dice): number | undefined {
+    return this.ledger.sessions.length === 0 ? undefined : dice.pick(this.ledger.sessions)
+  }
+
+  applied(entry: LogEntry, result: ApplyResult, machine: StateMachine): void {
+    this.ledger.applied(entry, result, (key) => machine.get(key))
+  }
+
+  served(node: SimulatedNode, { method, leader, caller, responder, confirmedAt }: Request): void {
+    if (method.kind === 'command' && caller.forwarded === true && responder.stream !== 'client')
+      this.countRequest(`writes forwarded by ${responder.stream === 'node' ? 'stream' : 'call'}`)
+    if (method.kind !== 'read') return
+    const { role, configuration } = this.invariants.shadows.get(node.id)!
+    if (leader !== undefined) {
+      const isUpgrading = node.isOld || this.node(leader.id).isOld
+      this.countRequest(`reads forwarded ${isUpgrading ? 'in an upgrade' : 'for lack of an index'}`)
+    } else if (confirmedAt > 0) {
+      const others = configuration.voters.includes(node.id) ? 'followers' : 'learners'
+      this.countRequest(`reads at ${role === 'leader' ? 'leaders' : others}`)
+    }
+  }
+
+  countRequest(what: string): void {
+    this.requests.set(what, (this.requests.get(what) ?? 0) + 1)
+  }
+
+  /** Resolves to a key of the next write that is acknowledged. A read of it right then is the most likely to miss it. */
+  nextWrittenKey(): Promise<string> {
+    return new Promise((resolve) => this.#awaitingWrite.push(resolve))
+  }
+
+  /** An operation has ended. `before`: where the ledger stood when it began. */
+  ended(recorded: Recorded, before: LedgerPosition): void {
+    const { asked, outcome } = recorded
+    this.history.push(recorded)
+    this.trace.ended(recorded)
+    if (outcome.type === 'ok') {
+      this.answers++
+      if (isFast(asked)) this.ledger.counted(asked, before)
+      else this.ledger.answered(asked, outcome.answer, before)
+      const [written] = effectsOf(asked)
+      if (written !== undefined) for (const resolve of this.#awaitingWrite.splice(0)) resolve(written[0])
+    } else if (outcome.type === 'failed') this.ledger.refused(asked, outcome.code)
+  }
+}
+
+/** A pre-vote binds nobody. */
+function isPromise({ type }: Message): boolean {
+  return type !== 'preVote' && type !== 'preVoteReply'
+}

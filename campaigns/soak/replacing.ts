@@ -1,0 +1,58 @@
+import { UnavailableError, type BalsaClient, type MemberChange } from '../../src/index.ts'
+import type { TestCluster, TestNode } from '../../test/support/cluster.ts'
+import type { Killer } from './killer.ts'
+
+/** How many nodes join and leave in a round. */
+const AT_A_TIME = 2
+
+/** A change that the leader refuses for now is asked for again after this time, in milliseconds. */
+const RETRY_MS = 100
+
+/** Replaces the nodes of a cluster while it serves: it grows by new ones, and then the oldest leave. */
+export class Replacing {
+  readonly #cluster: TestCluster
+  readonly #client: BalsaClient
+  #joined = 0
+
+  constructor(cluster: TestCluster, client: BalsaClient) {
+    this.#cluster = cluster
+    this.#client = client
+  }
+
+  /** How many nodes were replaced. */
+  get total(): number {
+    return this.#joined
+  }
+
+  /** One round. The others are killed while new nodes join, and may still be starting when the oldest leave. */
+  async round(killer: Killer): Promise<void> {
+    const oldest = this.#cluster.nodes.slice(0, AT_A_TIME)
+    const joining: TestNode[] = []
+    for (let i = 0; i < AT_A_TIME; i++) {
+      const host = this.#cluster.nodes.at(-1)!
+      joining.push(await this.#cluster.join(`m${++this.#joined}`, host))
+      // Its flags name a node that has to run while it is new.
+      killer.spared = new Set([host, ...joining])
+      await Promise.all([killer.round(), this.#change({ action: 'voter', id: joining.at(-1)!.id })])
+    }
+    killer.spared = new Set()
+    for (const node of oldest) {
+      await this.#change({ action: 'remove', id: node.id })
+      await this.#cluster.leave(node)
+    }
+  }
+
+  /** Asks until the leader agrees: it refuses what would endanger the cluster while nodes are down. */
+  async #change(change: MemberChange): Promise<void> {
+    for (;;) {
+      try {
+        await this.#client.changeMembers([change])
+        return
+      } catch (error) {
+        const isNew = change.action === 'voter' && /is not a member/.test(String(error))
+        if (!(error instanceof UnavailableError) && !isNew) throw error
+      }
+      await new Promise((resolve) => setTimeout(resolve, RETRY_MS))
+    }
+  }
+}

@@ -1,0 +1,100 @@
+import type { BalsaClient } from '../../src/index.ts'
+import { percentileOf } from '../../bench/statistics.ts'
+import { TestCluster } from '../../test/support/cluster.ts'
+
+/** Each loop rests this long between two operations, in milliseconds, so that the machine is not the limit. */
+const REST_MS = 5
+
+/** Clients that write and read without a pause for whatever happens, and how long each operation took. */
+class Load {
+  readonly latencies: number[] = []
+  readonly failures: string[] = []
+  readonly #loops: Promise<void>[]
+  #stopping = false
+
+  constructor(clients: readonly BalsaClient[], inFlight: number) {
+    this.#loops = clients.flatMap((client, i) =>
+      Array.from({ length: inFlight }, (_, j) => this.#run(client, `rolling/${i}/${j}`)),
+    )
+  }
+
+  async stop(): Promise<void> {
+    this.#stopping = true
+    await Promise.all(this.#loops)
+  }
+
+  async #run(client: BalsaClient, key: string): Promise<void> {
+    for (let i = 1; !this.#stopping; i++) {
+      await this.#measure(client.put(key, `${i}`))
+      const entry = await this.#measure(client.get(key))
+      if (entry !== undefined && entry.version !== i)
+        this.failures.push(`${key} has version ${entry.version}, not ${i}`)
+      await new Promise((resolve) => setTimeout(resolve, REST_MS))
+    }
+  }
+
+  async #measure<T>(operation: Promise<T>): Promise<T | undefined> {
+    const began = performance.now()
+    try {
+      return await operation
+    } catch (error) {
+      this.failures.push(String(error))
+      return undefined
+    } finally {
+      this.latencies.push(performance.now() - began)
+    }
+  }
+}
+
+/** What clients noticed of rolling restarts. */
+export interface RollingResult {
+  readonly restarts: number
+  readonly operations: number
+  /** What went wrong, in words. */
+  readonly problems: readonly string[]
+  /** Latencies and the longest stop of a node, in milliseconds. */
+  readonly p50: number
+  readonly p99: number
+  readonly longest: number
+  readonly longestStop: number
+}
+
+/**
+ * Restarts every node of a cluster, one after the other and `rounds` times, as an upgrade does: SIGTERM, start, wait until
+ * it has caught up. Under load, no operation of the client library may fail, and 99 % must take less than an election
+ * time-out.
+ *
+ * @param move starts each node on another address than before
+ */
+export async function restartAll(rounds: number, nodes: number, move: boolean): Promise<RollingResult> {
+  await using cluster = await TestCluster.start({ nodes, heartbeatMs: 100, electionMs: 1000 })
+  const load = new Load([cluster.client(), cluster.client()], 4)
+  const problems: string[] = []
+  let restarts = 0
+  let longestStop = 0
+  for (let round = 0; round < rounds; round++) {
+    for (const node of cluster.nodes) {
+      const began = performance.now()
+      const { code, signal } = await node.stop()
+      longestStop = Math.max(longestStop, performance.now() - began)
+      if (code !== 0) problems.push(`${node.id} ended with code ${code}, signal ${signal}`)
+      if (move) await node.move()
+      node.start()
+      restarts++
+      await cluster.until(`${node.id} to catch up`, async () => {
+        const statuses = await cluster.statuses()
+        const own = statuses.find(({ id }) => id === node.id)
+        const committed = Math.max(...statuses.map(({ commitIndex }) => commitIndex ?? 0))
+        return statuses.length === nodes && own!.health === 'serving' && own!.lastApplied! >= committed - 50
+          ? true
+          : undefined
+      })
+    }
+  }
+  await load.stop()
+  const sorted = load.latencies.sort((one, other) => one - other)
+  const [p50, p99] = [percentileOf(sorted, 50), percentileOf(sorted, 99)]
+  problems.push(...load.failures)
+  if (p99 >= cluster.electionMs) problems.push(`p99 is ${p99.toFixed(0)} ms, an election time-out or more`)
+  return { restarts, operations: sorted.length, problems, p50, p99, longest: sorted.at(-1)!, longestStop }
+}

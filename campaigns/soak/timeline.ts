@@ -1,0 +1,94 @@
+import type { BalsaClient } from '../../src/index.ts'
+
+/** The interval between two looks at the cluster, in milliseconds. */
+const LOOK_MS = 100
+
+/** A node, as a timeline shows it. `down`: it was killed, and is not connected to the leader again yet. */
+export type NodeState = 'leader' | 'voter' | 'learner' | 'down'
+
+/** A time during which a node was in one state, in milliseconds since the start. */
+export interface Span {
+  readonly id: string
+  readonly state: NodeState
+  readonly fromMs: number
+  toMs: number
+}
+
+export interface Watched {
+  /** The nodes that there are, and whether their processes run. */
+  readonly nodes: () => readonly { readonly id: string; readonly running: boolean }[]
+  /** The number of writes that have been acknowledged so far. */
+  readonly acknowledged: () => number
+  readonly client: Pick<BalsaClient, 'members'>
+}
+
+/** Notes who was a member, who was dead, and how many writes were acknowledged meanwhile. */
+export class Timeline {
+  readonly #watched: Watched
+  readonly #began = performance.now()
+  readonly #timer: NodeJS.Timeout
+  /** The last span of each node that is still a member. */
+  readonly #open = new Map<string, Span>()
+  #roles: ReadonlyMap<string, NodeState> = new Map()
+  readonly #down = new Set<string>()
+  #isAsking = false
+  readonly spans: Span[] = []
+  /** The acknowledged writes at each look. */
+  readonly writes: { readonly atMs: number; readonly total: number }[] = []
+
+  constructor(watched: Watched) {
+    this.#watched = watched
+    this.#timer = setInterval(() => this.#look(), LOOK_MS)
+  }
+
+  /** The longest time without an acknowledged write, in milliseconds. */
+  get longestGapMs(): number {
+    let [longest, since] = [0, 0]
+    for (const [i, { atMs, total }] of this.writes.entries()) {
+      if (i > 0 && total > this.writes[i - 1]!.total) since = atMs
+      longest = Math.max(longest, atMs - since)
+    }
+    return longest
+  }
+
+  end(): void {
+    clearInterval(this.#timer)
+  }
+
+  #look(): void {
+    const atMs = performance.now() - this.#began
+    this.writes.push({ atMs, total: this.#watched.acknowledged() })
+    void this.#askRoles()
+    const there = new Set<string>()
+    for (const { id, running } of this.#watched.nodes()) {
+      const role = this.#roles.get(id)
+      if (role === undefined) continue
+      there.add(id)
+      if (!running) this.#down.add(id)
+      const state = this.#down.has(id) ? 'down' : role
+      const open = this.#open.get(id)
+      if (open !== undefined) open.toMs = atMs
+      if (open?.state === state) continue
+      const span = { id, state, fromMs: atMs, toMs: atMs }
+      this.#open.set(id, span)
+      this.spans.push(span)
+    }
+    for (const id of this.#open.keys()) if (!there.has(id)) this.#open.delete(id)
+  }
+
+  /** Without a leader there is no answer, and all keep their roles. */
+  async #askRoles(): Promise<void> {
+    if (this.#isAsking) return
+    this.#isAsking = true
+    try {
+      const members = await this.#watched.client.members({ timeoutMs: 1000 })
+      this.#roles = new Map(
+        members.map(({ id, leader, voter }) => [id, leader ? 'leader' : voter ? 'voter' : 'learner']),
+      )
+      for (const { id, connected } of members) if (connected) this.#down.delete(id)
+    } catch {
+      // asked again at the next look
+    }
+    this.#isAsking = false
+  }
+}
