@@ -223,7 +223,7 @@ describe('arguments', () => {
       ['host'],
       ['host:0'],
       ['host:65536'],
-      ['http://host:1'],
+      ['ftp://host:1'],
       ['a b:1'],
       [':1'],
       [7],
