@@ -1,43 +1,21 @@
 import { existsSync, readdirSync } from 'node:fs'
 import { availableParallelism, constants } from 'node:os'
-import { join, relative } from 'node:path'
+import { dirname, join, relative } from 'node:path'
 import { parseArgs } from 'node:util'
 import { bundleTests } from './lib/bundled-tests.mjs'
 import { runTestFile } from './lib/test-file.mjs'
 
-/** Need more than Node, or long: they run only where a path on the command line names them. */
-const NOT_BY_DEFAULT = [
+/** Suites that need more than Node.js, or several minutes. Each runs only when a path on the command line names it. */
+const SUITES = [
   'test/browser/',
   'test/docker/',
-  'test/campaigns/soak/',
-  'test/campaigns/disk-faults/',
   'test/cluster/long/',
   'test/packages/',
   'test/recorded/releases/',
   'examples/',
-  'test/campaigns/maelstrom/workbench',
-  'test/campaigns/sim/hanging-disk',
-  'test/campaigns/sim/leases',
-  'test/campaigns/sim/replay',
-  'test/campaigns/sim/simulation',
-  'test/chaos/local',
-  'test/cli/cluster-tls',
-  'test/cli/end-to-end',
-  'test/cluster/leases',
-  'test/cluster/locks',
-  'test/cluster/tls',
-  'test/cluster/watch',
-  'test/check/random',
-  'test/deploy/kubernetes',
-  'test/kv/past-model',
-  'test/transport/peer-process',
-  'test/scripts/runner',
-  'test/recorded/recovery',
-  'test/follow/recovery',
-  'test/server/warm-up',
-  // `npm run verify` runs it.
-  'test/architecture',
 ]
+
+const SLOW_SUFFIX = '.slow.test.ts'
 
 /** Start processes that keep a processor busy: half as many of these at a time as there are processors. */
 const HEAVY = ['test/cluster/', 'test/chaos/local', 'test/docker/', 'test/campaigns/maelstrom/workbench']
@@ -47,11 +25,18 @@ const TIMEOUT_S = 120
 /** So many test files are worth a bundle. */
 const MANY = 16
 
-const USAGE = `npm test [-- [PATH …] [--grep PATTERN] [--time-out SECONDS] [--list]]
-  PATH        only test files whose path begins with or contains this: test/raft, election
-  --grep      only tests whose name matches this regular expression
-  --time-out  how long a test file may take (${TIMEOUT_S})
-  --list      say which files would run`
+const USAGE = `Usage: npm test -- [options] [PATH...]
+
+Runs the test files whose path contains a PATH, such as test/raft or election.
+
+Options:
+  --slow             run the *${SLOW_SUFFIX} files instead, which otherwise run only when named
+  --grep PATTERN     run only tests whose name matches this regular expression
+  --timeout SECONDS  time limit per file (default: ${TIMEOUT_S})
+  --list             print the files instead of running them
+
+These directories run only when named:
+  ${SUITES.join(' ')}`
 
 /**
  * Runs the test files and says how it went; sets the exit code. The last line is
@@ -63,7 +48,7 @@ const USAGE = `npm test [-- [PATH …] [--grep PATTERN] [--time-out SECONDS] [--
 export async function main(root, argv) {
   const options = parse(argv)
   if (options === undefined) return
-  const files = testFiles(root).filter((file) => isWanted(file, options.paths))
+  const files = testFiles(root).filter((file) => isWanted(file, options))
   if (options.list) return console.log(files.join('\n'))
 
   const abort = new AbortController()
@@ -76,7 +61,7 @@ export async function main(root, argv) {
     })
   }
   const began = performance.now()
-  const bundle = files.length >= MANY ? await bundleTests(root, files) : undefined
+  const bundle = files.length >= MANY && !options.slow ? await bundleTests(root, files) : undefined
   const results = await runAll(root, files, {
     ...options,
     signal: abort.signal,
@@ -96,6 +81,7 @@ export async function main(root, argv) {
  * @property {string[]} paths
  * @property {string | undefined} grep
  * @property {number} timeoutMs
+ * @property {boolean} slow
  * @property {boolean} list
  */
 
@@ -110,15 +96,22 @@ function parse(argv) {
       allowPositionals: true,
       options: {
         grep: { type: 'string' },
-        'time-out': { type: 'string', default: String(TIMEOUT_S) },
+        timeout: { type: 'string', default: String(TIMEOUT_S) },
+        slow: { type: 'boolean', default: false },
         list: { type: 'boolean', default: false },
         help: { type: 'boolean', default: false },
       },
     })
-    const seconds = Number(values['time-out'])
-    if (!(seconds > 0)) throw new TypeError(`--time-out wants a number of seconds, not ${values['time-out']}`)
+    const seconds = Number(values.timeout)
+    if (!(seconds > 0)) throw new TypeError(`--timeout must be a number of seconds, got ${values.timeout}`)
     if (values.help) return void console.log(USAGE)
-    return { paths: positionals, grep: values.grep, timeoutMs: seconds * 1000, list: values.list }
+    return {
+      paths: positionals,
+      grep: values.grep,
+      timeoutMs: seconds * 1000,
+      slow: values.slow,
+      list: values.list,
+    }
   } catch (error) {
     console.error(`${error instanceof Error ? error.message : String(error)}\n${USAGE}`)
     process.exitCode = 2
@@ -141,13 +134,16 @@ function testFiles(root) {
 
 /**
  * @param {string} file
- * @param {string[]} paths
+ * @param {Options} options
  */
-function isWanted(file, paths) {
+function isWanted(file, { paths, slow }) {
   const named = paths.map((path) => path.replace(/^\.\//, ''))
-  const apart = NOT_BY_DEFAULT.find((folder) => file.startsWith(folder))
-  if (apart !== undefined) return named.some((path) => `${path}/`.startsWith(apart) && file.startsWith(path))
-  return named.length === 0 || named.some((path) => file.includes(path))
+  const suite = SUITES.find((directory) => file.startsWith(directory))
+  if (suite !== undefined) return named.some((path) => `${path}/`.startsWith(suite) && file.startsWith(path))
+  const matches = named.length === 0 || named.some((path) => file.includes(path))
+  if (!file.endsWith(SLOW_SUFFIX)) return matches && !slow
+  if (slow) return matches
+  return named.some((path) => file.startsWith(path) && path.length > dirname(file).length + 1)
 }
 
 /** @param {string} file */
@@ -177,7 +173,7 @@ async function runAll(root, files, options) {
       const result = await runTestFile(root, file, {
         ...options,
         program: options.programOf?.(file),
-        offline: !NOT_BY_DEFAULT.some((start) => file.startsWith(start)),
+        offline: !SUITES.some((directory) => file.startsWith(directory)),
       })
       if (options.signal.aborted) return
       results.set(file, result)

@@ -17,7 +17,7 @@ import {
 import { addRecording, packDirectory } from './recording.ts'
 import { grantLease } from './small-cluster.ts'
 
-// Records the archives, backups and standbys of a release, for `recovery.test.ts`. It replaces nothing.
+// Records the archives, backups and standbys of a release, for `recovery.slow.test.ts`. It replaces nothing.
 //
 //     git worktree add ../old COMMIT && (cd ../old && npm ci && npm run build)
 //     node --import ./scripts/lib/erase-types.mjs test/recorded/record-recovery.ts ../old COMMIT

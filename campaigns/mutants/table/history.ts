@@ -1,6 +1,6 @@
 import { simulation, tests, type Mutant } from '../mutant.ts'
 
-const HISTORY = tests('kv/past', 'kv/past-model')
+const HISTORY = tests('kv/past', 'kv/past-model.slow')
 const CLEANING = tests('kv/rows/cleaning')
 
 /** Mistakes in reads of older revisions, in the compaction of history and in the cleaning of rows. */

@@ -89,7 +89,7 @@ describe('the test runner', { concurrency: 2 }, () => {
 
   it('kills a file that takes too long', async () => {
     const hangs = "it('hangs', () => new Promise(() => setInterval(() => {}, 1000)))"
-    const { code, lines, last } = await run({ 'test/a.test.ts': hangs }, '--time-out', '1')
+    const { code, lines, last } = await run({ 'test/a.test.ts': hangs }, '--timeout', '1')
     assert.equal(last, '0 passed, 1 failed, 0 skipped')
     assert.equal(code, 1)
     assert.match(lines.join('\n'), /did not end within 1 s, was killed/)
@@ -115,6 +115,14 @@ describe('the test runner', { concurrency: 2 }, () => {
     const files = { 'test/a.test.ts': "it('a', () => {})", 'test/docker/b.test.ts': "it('b', () => {})" }
     assert.deepEqual((await run(files, '--list')).lines, ['test/a.test.ts'])
     assert.deepEqual((await run(files, '--list', 'test/docker')).lines, ['test/docker/b.test.ts'])
+  })
+
+  it('runs slow files only with --slow or by name', async () => {
+    const files = { 'test/kv/a.test.ts': '', 'test/kv/b.slow.test.ts': '' }
+    for (const flags of [[], ['test/kv'], ['test/kv/']])
+      assert.deepEqual((await run(files, '--list', ...flags)).lines, ['test/kv/a.test.ts'])
+    for (const flags of [['--slow'], ['--slow', 'kv'], ['test/kv/b']])
+      assert.deepEqual((await run(files, '--list', ...flags)).lines, ['test/kv/b.slow.test.ts'])
   })
 
   it('fails when no test ran', async () => {
