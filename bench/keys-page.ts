@@ -1,5 +1,6 @@
-// Measures the console's page Keys on three nodes with a million keys: `npm run bench:keys-page`.
+// Measures the console's page Keys on three nodes with a million keys: `npm run bench -- keys-page`.
 import { availableParallelism, loadavg } from 'node:os'
+import { Command } from 'commander'
 import { BalsaClient } from '../src/index.ts'
 import { launchBrowser, openConsole } from '../test/support/browser.ts'
 import { startLocalCluster } from './local-cluster.ts'
@@ -12,6 +13,10 @@ const RUNS = 5
 const PAINTED = `new Promise(function look(resolve) {
   requestAnimationFrame(() => document.querySelector('.keys-rows a') ? setTimeout(() => resolve(performance.now())) : look(resolve))
 })`
+
+new Command('npm run bench -- keys-page')
+  .description("Measure how long the console's Keys page takes to load with a million keys. Needs Chromium.")
+  .parse()
 
 await using cluster = await startLocalCluster(3)
 await using client = new BalsaClient({ endpoints: cluster.endpoints, timeoutMs: 60_000 })

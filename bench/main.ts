@@ -38,10 +38,11 @@ interface Options extends MeasureOptions {
   readonly snapshot?: boolean
 }
 
-const program = new Command('bench')
+const program = new Command('npm run bench --')
   .description(
     'Load on a cluster of this machine: closed loop, the client library, acknowledged operations only.',
   )
+  .addHelpText('after', '\nTo list the other benchmarks: npm run bench -- help')
   .option('--nodes <n>', 'how many nodes', wholeNumber, 3)
   .option(
     '--keys <n>',

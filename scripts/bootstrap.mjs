@@ -1,39 +1,10 @@
-// What `npm start`, `npm test`, `npm run build`, `bench`, `sim`, `mutants` and `damage` run: installs and builds what
-// is missing or out of date, then does what was asked. It needs Node and npm, nothing else, and is parsed by whatever
-// Node is there, however old: nothing newer than ES modules in this file.
+// The entry point of the npm scripts: installs and builds what is missing or out of date, then runs the command. Old
+// versions of Node must be able to parse this file to report that they are too old, so it uses no newer syntax than
+// ES modules.
 import childProcess from 'child_process'
 import fs from 'fs'
 import path from 'path'
 import url from 'url'
-
-/**
- * Programs in TypeScript beside the package: `npm run bench` and the like.
- * @type {Record<string, string>}
- */
-const programs = {
-  bench: 'bench/main.ts',
-  'bench:keys-page': 'bench/keys-page.ts',
-  'bench:echo': 'bench/echo/main.ts',
-  'bench:etcd': 'bench/etcd/main.ts',
-  profile: 'bench/profile/main.ts',
-  availability: 'bench/availability/main.ts',
-  sim: 'campaigns/sim/main.ts',
-  mutants: 'campaigns/mutants/main.ts',
-  damage: 'campaigns/damage/main.ts',
-  soak: 'campaigns/soak/main.ts',
-  pictures: 'test/browser/pictures.ts',
-  compat: 'campaigns/compat/main.ts',
-  'compare-etcd': 'campaigns/compare-etcd/main.ts',
-  'move-etcd': 'campaigns/move-etcd/main.ts',
-  coordination: 'campaigns/coordination/main.ts',
-  explore: 'explore/main.ts',
-  maelstrom: 'campaigns/maelstrom/main.ts',
-  interop: 'campaigns/interop/main.ts',
-  'disk-faults': 'campaigns/disk-faults/main.ts',
-  'disk-space': 'campaigns/disk-space/main.ts',
-  overload: 'campaigns/overload/main.ts',
-  http2: 'campaigns/http2/main.ts',
-}
 
 const root = path.dirname(path.dirname(url.fileURLToPath(import.meta.url)))
 
@@ -78,6 +49,11 @@ async function main(argv) {
   const packages = await import('./lib/packages.mjs')
   const command = argv[0] === undefined ? '' : argv[0]
   const flags = argv.slice(1)
+  const program = (await import('./lib/programs.mjs')).findProgram(command, flags)
+  if (program !== undefined && 'help' in program) {
+    console[program.exitCode === 0 ? 'log' : 'error'](program.help)
+    process.exit(program.exitCode)
+  }
   const isBuild = command === 'build'
   const isReady =
     command === 'prepare'
@@ -94,11 +70,11 @@ async function main(argv) {
   } else if (command === 'test') {
     const test = await import('./test.mjs')
     await test.main(root, flags)
-  } else if (programs[command] !== undefined) {
+  } else if (program !== undefined) {
     const typescript = await import('./lib/typescript.mjs')
-    const run = typescript.RUN_TYPESCRIPT.concat(path.join(root, programs[command]), flags)
+    const run = typescript.RUN_TYPESCRIPT.concat(path.join(root, program.file), program.args)
     // What measures runs on the Node that the nodes run on: their clients are a part of the figure.
-    const node = programs[command].indexOf('bench/') === 0 ? process.env.BALSA_NODE : undefined
+    const node = command === 'bench' ? process.env.BALSA_NODE : undefined
     const ended = childProcess.spawnSync(node || process.execPath, run, { cwd: root, stdio: 'inherit' })
     process.exitCode = ended.status === null ? 1 : ended.status
   }

@@ -17,7 +17,7 @@ interface Options {
   readonly json?: boolean
 }
 
-await new Command('availability')
+await new Command('npm run bench -- availability')
   .description(
     'How long a cluster does not serve after a fault: the longest time without an acknowledged put.',
   )

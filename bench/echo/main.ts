@@ -16,7 +16,7 @@ interface Options {
   readonly times: number
 }
 
-await new Command('bench:echo')
+await new Command('npm run bench -- echo')
   .description(
     'What an empty unary call costs a server, by grpc-js and as Balsa does it, by turns under h2load.',
   )

@@ -57,7 +57,7 @@ interface Options {
   readonly json?: boolean
 }
 
-const program = new Command('bench:etcd')
+const program = new Command('npm run bench -- etcd')
   .description(
     'Balsa beside etcd on this machine, three nodes each, alternating. The parts: (a) unary calls, both under ' +
       "h2load; (b) Balsa's client library, whose calls share messages, against the best that etcd did in (a), whose " +

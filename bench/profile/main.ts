@@ -27,7 +27,7 @@ interface Options {
   readonly json?: boolean
 }
 
-const program = new Command('profile')
+const program = new Command('npm run bench -- profile')
   .description(
     "What the leader's JavaScript does under load: a .cpuprofile, and its functions by their own time.",
   )

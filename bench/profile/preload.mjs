@@ -1,4 +1,4 @@
-// Loaded into every process of a cluster by `npm run profile` (node's --import). On SIGUSR2 the process samples what
+// Loaded into every process of a cluster by `npm run bench -- profile` (node's --import). On SIGUSR2 the process samples what
 // its JavaScript does, and on the next SIGUSR2 it writes the profile to the folder that PROFILES_OF_BENCH names. So
 // a profile holds the load and nothing of the start, and no port is opened.
 import { renameSync, writeFileSync } from 'node:fs'

@@ -16,7 +16,7 @@ export interface Known {
 const put = (key: string, more: Fields = {}): Request => ({ method: 'KV.Put', fields: { key, ...more } })
 const txn = (fields: Fields): Request => ({ method: 'KV.Txn', fields })
 
-/** All of them. `npm run compare-etcd` says which ones are no longer there. */
+/** All of them. `npm run campaign -- compare-etcd` says which ones are no longer there. */
 export const KNOWN: readonly Known[] = [
   {
     name: 'lease with keys_only',

@@ -23,7 +23,7 @@ function whole(text: string): number {
   return number
 }
 
-const program = new Command('npm run compare-etcd --')
+const program = new Command('npm run campaign -- compare-etcd')
   .description(
     "Asks a new node of Balsa and a new etcd the same by etcd's API, and compares answers and events.",
   )
@@ -64,7 +64,7 @@ process.exit(counts.failed > 0 ? 1 : 0)
 function problemWithEtcd(): string | undefined {
   const way =
     `Take one from https://github.com/etcd-io/etcd/releases, and put it on the PATH or name it: ` +
-    'ETCD=path/to/etcd npm run compare-etcd'
+    'ETCD=path/to/etcd npm run campaign -- compare-etcd'
   try {
     const version = execFileSync(PROGRAMS.etcd.file, ['--version'], { encoding: 'utf8' }).split('\n')[0]!
     return version.includes(` ${RELEASE}.`)
@@ -113,7 +113,7 @@ async function checkSeed(seed: number): Promise<void> {
   })
   console.log(asked.map((request) => `  ${toldRequest(request)}`).join('\n'))
   console.log(toldDifference(difference))
-  console.log(`again: npm run compare-etcd -- --seed ${seed} --only ${needed.join(',')}`)
+  console.log(`again: npm run campaign -- compare-etcd --seed ${seed} --only ${needed.join(',')}`)
 }
 
 /** A known difference must still be there, so that the list says how things are. */

@@ -20,7 +20,7 @@ const SUITES: readonly Suite[] = [
 ]
 
 const names = SUITES.map(({ name }) => name).join(', ')
-const program = new Command('npm run compat --')
+const program = new Command('npm run campaign -- compat')
   .description(
     'Programs that were written for etcd, tests of others, proxies, Prometheus and MinIO, against fresh nodes.',
   )

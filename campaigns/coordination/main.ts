@@ -14,7 +14,7 @@ function whole(text: string): number {
   return number
 }
 
-const program = new Command('npm run coordination --')
+const program = new Command('npm run campaign -- coordination')
   .description(
     'Watches, mirrors, locks, an election and a job queue, while nodes and their users are killed and paused. ' +
       'What each of them saw is compared at the end.',

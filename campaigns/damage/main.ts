@@ -16,7 +16,7 @@ function whole(text: string): number {
   return number
 }
 
-const program = new Command('npm run damage --')
+const program = new Command('npm run campaign -- damage')
   .description(
     'Damages files of a data directory at random, and holds what a node makes of it to what was there.',
   )
@@ -31,7 +31,7 @@ function tell({ number, fileClass, file, what, verdict, detail }: Outcome): void
   console.log(`${number} ${verdict}: ${fileClass}, ${file} ${what}\n    ${detail}`)
 }
 
-console.log(`seed ${seed}; replay one with \`npm run damage -- --seed ${seed} --only NUMBER\``)
+console.log(`seed ${seed}; replay one with \`npm run campaign -- damage --seed ${seed} --only NUMBER\``)
 const outcomes = await runCampaign({ seed, count, only, onOutcome: tell })
 console.log(table(outcomes))
 console.log(lastLine(outcomes))

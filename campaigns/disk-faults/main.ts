@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { Command } from 'commander'
 import { injected, injectionObstacle, type InjectedError } from '../../test/cluster/support/injection.ts'
 import { Writer } from '../../test/cluster/support/writer.ts'
 import { smallDiskObstacle } from '../../test/cluster/support/small-disk.ts'
@@ -56,11 +57,13 @@ function skip(what: string, why: string): void {
   console.log(`SKIP  ${what}: ${why}`)
 }
 
-const both = process.argv.includes('--both')
-const words = process.argv
-  .slice(2)
-  .filter((argument) => argument !== '--both')
-  .join(' ')
+const program = new Command('npm run campaign -- disk-faults')
+  .description('Inject write errors into real nodes. Needs strace and permission to mount.')
+  .argument('[words...]', 'run only the steps whose name contains these words')
+  .option('--both', 'try each step with both EIO and ENOSPC')
+  .parse()
+const { both } = program.opts<{ both?: boolean }>()
+const words = program.args.join(' ')
 const steps = STEPS.filter(({ name, phase }) => `${phase}: ${name}`.includes(words))
 const obstacle = injectionObstacle()
 if (obstacle !== undefined) skip('injected EIO and ENOSPC', obstacle)

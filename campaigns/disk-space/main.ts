@@ -15,7 +15,7 @@ function count(text: string): number {
   return value
 }
 
-const program = new Command('npm run disk-space --')
+const program = new Command('npm run campaign -- disk-space')
   .description(
     'Writes far more to a few keys than the disk of a real node can hold, while the node is killed now and then. The ' +
       'space must come back: under load, at rest, and after writes were refused because the disk was nearly full.',

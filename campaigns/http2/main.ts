@@ -16,7 +16,7 @@ function whole(text: string): number {
   return number
 }
 
-const program = new Command('npm run http2 --')
+const program = new Command('npm run campaign -- http2')
   .description('Draws conversations of HTTP/2, most of them with mistakes, and lets a connection hear them.')
   .option('--seconds <seconds>', 'how long', whole, 60)
   .option('--seed <seed>', 'the first seed', whole, 1)
@@ -43,6 +43,8 @@ for (; failed < 10 && performance.now() < end; current++) {
 }
 served.stop()
 const count = current - first + (only ? 1 : 0)
-console.log(`seeds ${first} to ${first + count - 1}; repeat one with \`npm run http2 -- --only --seed SEED\``)
+console.log(
+  `seeds ${first} to ${first + count - 1}; repeat one with \`npm run campaign -- http2 --only --seed SEED\``,
+)
 console.log(`${count - failed} passed, ${failed} failed, 0 skipped`)
 process.exitCode = failed > 0 ? 1 : 0

@@ -9,7 +9,7 @@ import { curlCases, goCases, h2specCases, pythonCases } from './peers.ts'
 import { installGoPrograms, installGrpcio, withGoServer } from './programs.ts'
 import { startGrpcJsServer, startTestServer } from './server.ts'
 
-const { only = '' } = new Command('npm run interop --')
+const { only = '' } = new Command('npm run campaign -- interop')
   .description(
     'Balsa’s gRPC server and client against those of others. Installs the others, in pinned versions.',
   )

@@ -37,7 +37,7 @@ function number(least: number, most = Infinity): (text: string) => number {
   }
 }
 
-const program = new Command('npm run maelstrom --')
+const program = new Command('npm run campaign -- maelstrom')
   .description(
     'nodes as Maelstrom runs them, in a network that delays, loses and partitions: reads, writes and cas on registers ' +
       'must be linearizable, transactions on lists strictly serializable, and both answered',

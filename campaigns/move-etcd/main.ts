@@ -20,7 +20,7 @@ const {
   seed: first,
   seeds,
   steps,
-} = new Command('npm run move-etcd --')
+} = new Command('npm run campaign -- move-etcd')
   .description(
     'Moves random histories from etcd to Balsa by a snapshot and by following, through an archive, and back. Compares after each move.',
   )
@@ -64,7 +64,7 @@ async function checkSeed(seed: number): Promise<void> {
   } catch (error) {
     counts.failed++
     console.log(`\nfailed: move-etcd: seed ${seed}\n${(error as Error).stack}`)
-    console.log(`again: npm run move-etcd -- --seed ${seed} --seeds 1 --steps ${steps}`)
+    console.log(`again: npm run campaign -- move-etcd --seed ${seed} --seeds 1 --steps ${steps}`)
   } finally {
     await rm(dir, { recursive: true, force: true })
   }

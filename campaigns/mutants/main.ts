@@ -15,7 +15,7 @@ interface Options {
 
 const ROOT = dirname(dirname(dirname(fileURLToPath(import.meta.url))))
 
-await new Command('mutants')
+await new Command('npm run campaign -- mutants')
   .description('Builds seeded bugs into copies of the source, and sees to it that each is caught.')
   .option('--only <name…>', 'only mutants whose name contains one of these', split, [])
   .option('--third <n>', 'the first, second or third third of the table: 1, 2 or 3', third)

@@ -23,7 +23,7 @@ function canCreateCgroups(bytes: number): boolean {
   }
 }
 
-const program = new Command('npm run overload --')
+const program = new Command('npm run campaign -- overload')
   .description(
     'Runs a well-behaved client beside one heavy client after another, on nodes with limited memory.',
   )

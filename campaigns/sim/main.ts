@@ -68,7 +68,7 @@ function window(text: string): [number, number] {
   return [from * 1000, to * 1000]
 }
 
-const program = new Command('npm run sim --')
+const program = new Command('npm run campaign -- sim')
   .description(
     'Runs whole clusters on simulated machines, with everything going wrong, and checks every step.',
   )
@@ -206,7 +206,7 @@ function tell(seed: number, { rule, what, at }: Breach, failing: PlanOptions): v
 }
 
 function replayCommand(seed: number, failing: PlanOptions): string {
-  return `npm run sim -- --replay ${seed}${flagsOf(failing)}`
+  return `npm run campaign -- sim --replay ${seed}${flagsOf(failing)}`
 }
 
 function flagsOf(failing: PlanOptions): string {

@@ -51,7 +51,7 @@ function whole(text: string): number {
   return number
 }
 
-const program = new Command('npm run soak --')
+const program = new Command('npm run campaign -- soak')
   .description(
     'kill -9 of real nodes at random moments, under load. What was acknowledged must be there, once; all nodes ' +
       'must hold the same; and what clients saw must be linearizable.',

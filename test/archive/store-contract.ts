@@ -5,7 +5,7 @@ import { MissingObjectError, type ObjectStore } from '../../src/archive/stores/o
 
 const MIB = 1024 * 1024
 
-/** The promises of every object store, each for an empty one. `npm run compat -- minio` holds S3 to them. */
+/** The promises of every object store, each for an empty one. `npm run campaign -- compat minio` holds S3 to them. */
 export const STORE_CONTRACT: Readonly<Record<string, (store: ObjectStore) => Promise<void>>> = {
   async 'stores, lists and deletes objects of any name'(store) {
     const folder = `a b+c&'ü%41#`

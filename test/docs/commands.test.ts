@@ -65,7 +65,9 @@ describe('the commands in the documentation', () => {
   })
 
   it('include every campaign, in docs/testing.md', () => {
-    const table = readFileSync(join(ROOT, 'docs/testing.md'), 'utf8').matchAll(/^\| `npm run ([\w-]+)`/gm)
+    const table = readFileSync(join(ROOT, 'docs/testing.md'), 'utf8').matchAll(
+      /^\| `npm run campaign -- ([\w-]+)`/gm,
+    )
     assert.deepEqual(
       Array.from(table, ([, name]) => name).sort(),
       readdirSync(join(ROOT, 'campaigns')).sort(),

@@ -11,7 +11,7 @@ export const SITES: readonly string[] = Object.freeze(['east', 'west', 'north'])
 
 const FAULTS: readonly Fault<Cluster>[] = Object.freeze([...MACHINE_FAULTS, ...TARGET_FAULTS])
 
-/** The options of `npm run sim -- --recovery`. */
+/** The options of `npm run campaign -- sim --recovery`. */
 export const DEFAULT_RECOVERY: PlanOptions = Object.freeze({
   recovery: true,
   nodes: [1, 3],

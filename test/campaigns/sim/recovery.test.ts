@@ -17,7 +17,7 @@ describe('the simulation of recovery', () => {
 
   it('breaks no rule', () => {
     const broken = results.flatMap(({ seed, breach }) =>
-      breach ? [`${breach.rule}: ${breach.what}\n  npm run sim -- --recovery --replay ${seed}`] : [],
+      breach ? [`${breach.rule}: ${breach.what}\n  npm run campaign -- sim --recovery --replay ${seed}`] : [],
     )
     assert.deepEqual(broken, [])
   })

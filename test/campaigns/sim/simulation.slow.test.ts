@@ -5,7 +5,7 @@ import { ALL_FAULTS, DEFAULT_PLAN } from '../../../campaigns/sim/plan.ts'
 import type { RunResult } from '../../../campaigns/sim/run.ts'
 import { Totals } from '../../../campaigns/sim/totals.ts'
 
-/** `npm run sim` has more of them, and `.ci/run` runs 460. */
+/** `npm run campaign -- sim` has more of them, and `.ci/run` runs 460. */
 const SEEDS = 32
 
 /** From here on, that many seeds include every kind of fault. */
@@ -43,7 +43,7 @@ describe(`${SEEDS} seeds with everything going wrong`, () => {
     const broken = results.filter(({ breach }) => breach !== undefined)
     const report = broken.map(
       ({ seed, breach }) =>
-        `${breach!.rule}: ${breach!.what}\n  npm run sim -- --replay ${seed} --rate ${RATE}`,
+        `${breach!.rule}: ${breach!.what}\n  npm run campaign -- sim --replay ${seed} --rate ${RATE}`,
     )
     assert.deepEqual(report, [])
     assert.equal(totals.histories, SEEDS)

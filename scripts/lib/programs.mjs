@@ -1,0 +1,66 @@
+/** @typedef {Record<string, [file: string, summary: string]>} Group */
+
+/** @type {Group} */
+export const BENCHMARKS = {
+  load: ['bench/main.ts', 'throughput and latency through the client library (the default)'],
+  etcd: ['bench/etcd/main.ts', 'compare Balsa with etcd, or with another build'],
+  availability: ['bench/availability/main.ts', 'how long writes stop after a fault'],
+  profile: ['bench/profile/main.ts', 'CPU profile of the leader under load'],
+  echo: ['bench/echo/main.ts', 'cost of an empty gRPC call'],
+  'keys-page': ['bench/keys-page.ts', "load time of the console's Keys page with a million keys"],
+}
+
+/** @type {Group} */
+export const CAMPAIGNS = {
+  sim: ['campaigns/sim/main.ts', 'simulate clusters under faults'],
+  mutants: ['campaigns/mutants/main.ts', 'check that the tests catch deliberate bugs'],
+  soak: ['campaigns/soak/main.ts', 'kill, replace and restart nodes under load'],
+  coordination: ['campaigns/coordination/main.ts', 'test watches, locks and job queues under faults'],
+  overload: ['campaigns/overload/main.ts', 'run a well-behaved client next to heavy ones'],
+  damage: ['campaigns/damage/main.ts', 'corrupt files and check that nodes notice'],
+  'disk-faults': ['campaigns/disk-faults/main.ts', 'inject write errors with strace'],
+  'disk-space': ['campaigns/disk-space/main.ts', 'check that disk space is reclaimed'],
+  http2: ['campaigns/http2/main.ts', 'fuzz the HTTP/2 implementation'],
+  interop: ['campaigns/interop/main.ts', 'test gRPC clients in Go, Python and JavaScript'],
+  compat: ['campaigns/compat/main.ts', 'run other software against Balsa'],
+  'move-etcd': ['campaigns/move-etcd/main.ts', 'migrate data from and to etcd'],
+  'compare-etcd': ['campaigns/compare-etcd/main.ts', "compare responses with etcd's"],
+  maelstrom: ['campaigns/maelstrom/main.ts', 'run workloads on a Maelstrom-style network'],
+}
+
+/** @type {Record<string, { group: Group, noun: string, example: string }>} */
+const GROUPS = {
+  bench: { group: BENCHMARKS, noun: 'benchmark', example: 'load --ops put,get --in-flight 256' },
+  campaign: { group: CAMPAIGNS, noun: 'campaign', example: 'sim --seeds 1000' },
+}
+
+/** @type {Record<string, string>} */
+const OTHERS = { explore: 'explore/main.ts', pictures: 'test/browser/pictures.ts' }
+
+/**
+ * Finds the TypeScript program behind an npm script.
+ *
+ * @param {string} script
+ * @param {string[]} args
+ * @returns {{ file: string, args: string[] } | { help: string, exitCode: number } | undefined} `undefined` if the
+ *   script does not run a program
+ */
+export function findProgram(script, args) {
+  if (OTHERS[script] !== undefined) return { file: OTHERS[script], args }
+  if (GROUPS[script] === undefined) return undefined
+  const { group, noun, example } = GROUPS[script]
+  const help = [
+    `Usage: npm run ${script} -- NAME [options]`,
+    '',
+    ...Object.entries(group).map(([name, [, summary]]) => `  ${name.padEnd(14)}${summary}`),
+    '',
+    `To list a ${noun}'s options: npm run ${script} -- NAME --help`,
+    `Example: npm run ${script} -- ${example}`,
+  ].join('\n')
+  const isDefault = script === 'bench' && (args[0] ?? '-').startsWith('-')
+  const [name = 'help', ...rest] = isDefault ? ['load', ...args] : args
+  if (['help', '--help', '-h'].includes(name)) return { help, exitCode: 0 }
+  const [file] = Object.hasOwn(group, name) ? (group[name] ?? []) : []
+  if (file === undefined) return { help: `unknown ${noun} "${name}"\n\n${help}`, exitCode: 2 }
+  return { file, args: rest }
+}
