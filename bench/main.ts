@@ -4,6 +4,7 @@ import { Command } from 'commander'
 import { measureArchive } from './archive.ts'
 import { measureAvailability, type Availability } from './availability.ts'
 import { measureBackup } from './backup.ts'
+import { measureKeyMemory } from './key-memory.ts'
 import type { KeyDistribution } from './keys.ts'
 import { measureLeases } from './leases.ts'
 import { startDistantCluster } from './distant-cluster.ts'
@@ -36,6 +37,7 @@ interface Options extends MeasureOptions {
   readonly watchers?: number
   readonly leases?: number
   readonly snapshot?: boolean
+  readonly keyMemory?: boolean
 }
 
 const program = new Command('npm run bench --')
@@ -110,6 +112,7 @@ const program = new Command('npm run bench --')
     '--console',
     'the cost of ten tabs of the console, and how soon it shows a dead node, instead of load',
   )
+  .option('--key-memory', 'measure the memory per key by adding --keys keys, instead of load')
   .action(bench)
 
 await program.parseAsync()
@@ -125,6 +128,7 @@ async function bench(options: Options): Promise<void> {
   if (options.archive) return printFigures(options, await measureArchive(figures, say))
   if (options.backup) return printFigures(options, await measureBackup(figures, say))
   if (options.snapshot) return printFigures(options, await measureSnapshot(figures, say))
+  if (options.keyMemory) return printFigures(options, await measureKeyMemory(options.keys))
   if (options.console)
     return printFigures(options, await (await import('./console.ts')).measureConsole(options))
   if (options.tls) return tls(options)
