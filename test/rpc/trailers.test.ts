@@ -4,7 +4,7 @@ import { grpcError } from '../../src/rpc/grpc-errors.ts'
 import { onlyTrailers } from '../../src/rpc/trailers.ts'
 import { invalid } from '../../src/wire/error-detail.ts'
 
-/** gRPC's C core refuses larger headers now and then: findings/grpc-core-refuses-metadata-at-random.sh */
+/** gRPC's C core rejects metadata between 8 and 16 KiB at random: the larger, the more often. */
 const SAFE_BYTES = 8 * 1024
 
 describe('the status of a failed call', () => {

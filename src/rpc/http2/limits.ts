@@ -20,7 +20,7 @@ export interface ConnectionLimits {
   readonly heldBytes: number
   /**
    * The connection takes no further streams after one with this number, and its client opens another one. Clients should
-   * not run out of numbers, because grpc-js does not recover from that (findings/grpc-js-runs-out-of-streams.sh).
+   * not run out of numbers, because grpc-js 1.14 then fails every call with INTERNAL and never reconnects.
    */
   readonly lastStream: number
 }
