@@ -15,7 +15,10 @@ const VERIFY = [
   ['lint', [join(modules, 'eslint', 'bin', 'eslint.js'), '.', '--max-warnings=0']],
   ['format', [join(modules, 'prettier', 'bin', 'prettier.cjs'), '--check', '--log-level=warn', '.']],
   ['mutants', [...RUN_TYPESCRIPT, 'campaigns/mutants/compile.ts']],
-  ['architecture', [...RUN_TYPESCRIPT, '--test', '--test-reporter=dot', 'test/architecture.test.ts']],
+  [
+    'imports',
+    [join(modules, 'dependency-cruiser', 'bin', 'dependency-cruise.mjs'), '--output-type=err-long', 'src'],
+  ],
 ]
 
 /** @type {[string, string[]][]} */

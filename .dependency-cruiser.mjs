@@ -1,0 +1,102 @@
+// The import rules of `src`, checked by `npm run verify`. docs/architecture.md explains them.
+import { readFileSync } from 'node:fs'
+
+/** The directories that each directory of `src` may import, besides itself. */
+export const LAYERS = {
+  raft: [],
+  wire: ['raft'],
+  rpc: ['wire'],
+  kv: ['wire', 'raft'],
+  nilext: ['wire', 'raft'],
+  watch: ['kv', 'wire'],
+  config: ['kv', 'wire', 'raft'],
+  storage: ['kv', 'wire', 'raft'],
+  transport: ['rpc', 'wire', 'raft'],
+  replica: ['transport', 'storage', 'config', 'watch', 'nilext', 'kv', 'wire', 'raft'],
+  services: ['replica', 'transport', 'storage', 'config', 'watch', 'kv', 'rpc', 'wire', 'raft'],
+  etcd: ['services', 'replica', 'watch', 'kv', 'rpc', 'wire', 'raft'],
+  console: ['services', 'replica', 'config', 'watch', 'kv', 'rpc', 'wire', 'raft'],
+  archive: ['replica', 'storage', 'kv', 'wire', 'raft'],
+  follow: ['client', 'etcd', 'replica', 'storage', 'config', 'kv', 'rpc', 'wire'],
+  server: [
+    'follow',
+    'archive',
+    'console',
+    'etcd',
+    'services',
+    'replica',
+    'transport',
+    'storage',
+    'config',
+    'kv',
+    'rpc',
+    'wire',
+    'raft',
+  ],
+  client: ['rpc', 'wire'],
+  testing: ['client', 'server', 'config', 'kv'],
+  'tools/check': [],
+  'tools/chaos': ['client', 'tools/check'],
+  'tools/maelstrom': ['replica', 'transport', 'storage', 'config', 'kv', 'wire', 'raft'],
+  cli: ['archive', 'client', 'server', 'config', 'storage', 'tools'],
+}
+
+const COMMON = '^src/(errors|clock|churn-map|fair-queue|text|json|overview)\\.ts$'
+const RAFT = '^src/raft/'
+
+const { bin, exports } = JSON.parse(readFileSync(new URL('package.json', import.meta.url), 'utf8'))
+const ENTRY_POINTS = [
+  ...Object.values(bin),
+  ...Object.values(exports).flatMap((entry) => entry.default ?? []),
+]
+  .map((path) => path.replace(/^(\.\/)?dist\/(.*)\.js$/, '^src/$2\\.ts$$'))
+  .concat('^src/console/ui/main\\.tsx$')
+
+/** @param {string} from @param {string} to */
+const allow = (from, to) => ({ from: { path: from }, to: { path: to } })
+
+/** @param {string} from @param {string} to */
+const allowTypes = (from, to) => ({
+  from: { path: from },
+  to: { path: to, dependencyTypes: ['type-only', 'type-import'] },
+})
+
+/** @type {import('dependency-cruiser').IConfiguration} */
+export default {
+  allowedSeverity: 'error',
+  allowed: [
+    ...Object.entries(LAYERS).map(([layer, imports]) =>
+      allow(`^src/${layer}/`, `^src/(${[layer, ...imports].join('|')})/`),
+    ),
+    { from: { pathNot: [RAFT, COMMON] }, to: { path: COMMON } },
+    // Packages and Node's own modules.
+    { from: { pathNot: RAFT }, to: { path: 'node_modules/' } },
+    { from: { pathNot: RAFT }, to: { dependencyTypes: ['core'] } },
+    allow('^src/json\\.ts$', '^src/text\\.ts$'),
+    allow('^src/index\\.ts$', '^src/client/'),
+    allow('^src/testing/', '^src/index\\.ts$'),
+    allowTypes('^src/index\\.ts$', '^src/rpc/message-stream\\.ts$'),
+    allowTypes('^src/client/', '^src/raft/types\\.ts$'),
+    allowTypes('^src/tools/chaos/', '^src/wire/cluster\\.ts$'),
+  ],
+  forbidden: [
+    { name: 'no-circular', severity: 'error', from: {}, to: { circular: true } },
+    {
+      name: 'no-unreachable',
+      comment: 'No entry point needs this file: it is dead code, or belongs in test.',
+      severity: 'error',
+      from: { path: ENTRY_POINTS },
+      to: { path: '^src/', pathNot: ENTRY_POINTS, reachable: false },
+    },
+  ],
+  options: {
+    // Type imports count too.
+    tsPreCompilationDeps: true,
+    doNotFollow: { path: 'node_modules' },
+    enhancedResolveOptions: {
+      exportsFields: ['exports'],
+      conditionNames: ['import', 'node', 'types', 'default'],
+      mainFields: ['main', 'types'],
+    },
+  },
+}

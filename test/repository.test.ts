@@ -1,0 +1,33 @@
+import assert from 'node:assert/strict'
+import { execFileSync, spawnSync } from 'node:child_process'
+import { readdirSync, readFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { describe, it } from 'node:test'
+
+const ROOT = dirname(import.meta.dirname)
+
+describe('the repository', () => {
+  it('contains no machine-specific paths', () => {
+    const pattern = '(^|[^[:alnum:]_./*:-])/(work|tmp|root|home|Users)/[[:alnum:]_.]'
+    const { status, stdout, stderr } = spawnSync('git', ['grep', '--untracked', '-InE', pattern], {
+      cwd: ROOT,
+      encoding: 'utf8',
+    })
+    assert.equal(status, 1, stdout + stderr)
+  })
+
+  it('has no registry URLs in its lock files', () => {
+    const locks = execFileSync('git', ['ls-files', '*package-lock.json'], { cwd: ROOT, encoding: 'utf8' })
+    for (const lock of locks.trim().split('\n'))
+      assert.deepEqual(readFileSync(join(ROOT, lock), 'utf8').match(/"resolved": ".*:\/\/.*/g), null, lock)
+  })
+
+  it("lists exactly the Raft core's files in its reading order", () => {
+    const raft = join(ROOT, 'src', 'raft')
+    const listed = new Set(readFileSync(join(raft, 'README.md'), 'utf8').match(/\b[a-z][a-z/-]*\.ts\b/g))
+    const files = readdirSync(raft, { recursive: true, encoding: 'utf8' }).filter((name) =>
+      name.endsWith('.ts'),
+    )
+    assert.deepEqual([...listed].sort(), files.sort())
+  })
+})
