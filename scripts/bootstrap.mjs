@@ -83,9 +83,8 @@ async function main(argv) {
 /** @param {string[]} argv the command and its flags */
 export function run(argv) {
   main(argv).catch(function (error) {
-    // An interruption carries its exit code and needs no explanation.
-    if (error.exitCode === undefined) console.error(error)
-    process.exit(error.exitCode === undefined ? 1 : error.exitCode)
+    console.error(error)
+    process.exit(1)
   })
 }
 

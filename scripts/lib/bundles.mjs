@@ -1,6 +1,66 @@
 import { execFileSync } from 'node:child_process'
-import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { chmodSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
+
+/**
+ * Adds what the `balsa` command needs besides the compiler's output.
+ *
+ * @param {string} dist
+ */
+export async function bundleProgram(dist) {
+  await bundleOpenTelemetry(dist)
+  await bundleStoreCommands(dist)
+  await bundleConsole(dist)
+  chmodSync(join(dist, 'cli', 'main.js'), 0o755)
+}
+
+/**
+ * Inlines the parts of OpenTelemetry that a node uses, which are a small fraction of its packages, and writes their
+ * licenses next to the bundle.
+ *
+ * @param {string} dist
+ */
+async function bundleOpenTelemetry(dist) {
+  const file = join('server', 'open-telemetry.js')
+  const { metafile } = await bundle(dist, {
+    entryPoints: [file],
+    outfile: file,
+    allowOverwrite: true,
+    format: 'esm',
+    // Unused code can be dropped only from ES modules.
+    mainFields: ['module', 'main'],
+    conditions: ['module'],
+    external: ['@grpc/grpc-js'],
+    metafile: true,
+    banner: {
+      js: `// Includes OpenTelemetry: see open-telemetry.LICENSE.txt.
+import { createRequire } from 'node:module'
+const require = createRequire(import.meta.url)`,
+    },
+    plugins: [
+      {
+        name: 'only-packages',
+        setup: (build) =>
+          build.onResolve({ filter: /^\./ }, ({ importer, kind }) =>
+            kind !== 'entry-point' && importer.endsWith(file) ? { external: true } : undefined,
+          ),
+      },
+    ],
+  })
+  rmSync(join(dist, `${file}.map`), { force: true })
+  const inputs = Object.keys(metafile?.inputs ?? {})
+  const packages = new Set(inputs.flatMap((path) => /.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(path) ?? []))
+  /** @type {Map<string, string[]>} */
+  const licenses = new Map()
+  for (const directory of [...packages].sort()) {
+    const { name, version } = JSON.parse(readFileSync(join(dist, directory, 'package.json'), 'utf8'))
+    const text = readFileSync(join(dist, directory, 'LICENSE'), 'utf8')
+    licenses.set(text, [...(licenses.get(text) ?? []), `${name} ${version}`])
+  }
+  const notices = Array.from(licenses, ([text, names]) => `${names.join('\n')}\n\n${text}`)
+  const heading = 'open-telemetry.js includes these packages. Copyright The OpenTelemetry Authors.'
+  writeFileSync(join(dist, 'server', 'open-telemetry.LICENSE.txt'), [heading, ...notices].join('\n\n'))
+}
 
 /**
  * Makes one file of the client library: as CommonJS for what still wants that, such as Jest below Node 24.9, and as a module
@@ -26,6 +86,7 @@ export async function bundleTesting(dist) {
     outfile: 'testing/host.bundle.js',
     format: 'esm',
     packages: 'external',
+    external: ['./server/open-telemetry.js'],
   })
   const library = { path: '../index.cjs', external: true }
   await bundle(dist, {
@@ -46,7 +107,7 @@ export async function bundleTesting(dist) {
 async function bundle(dist, options) {
   // Not there before the packages are installed.
   const esbuild = await import('esbuild')
-  await esbuild.build({
+  const result = await esbuild.build({
     // Names the sources in comments relative to it, so that each build makes the same file.
     absWorkingDir: dist,
     ...options,
@@ -59,6 +120,7 @@ async function bundle(dist, options) {
   })
   // Otherwise its process would run for as long as the cluster that this one may start.
   await esbuild.stop()
+  return result
 }
 
 /**
@@ -67,7 +129,7 @@ async function bundle(dist, options) {
  *
  * @param {string} dist the folder of the build
  */
-export async function bundleStoreCommands(dist) {
+async function bundleStoreCommands(dist) {
   const esbuild = await import('esbuild')
   /** @type {import('esbuild').Plugin} */
   const withoutOtherCommands = {
@@ -119,7 +181,7 @@ function saveBytecode(file) {
  *
  * @param {string} dist the folder of the build, beside `src`
  */
-export async function bundleConsole(dist) {
+async function bundleConsole(dist) {
   const esbuild = await import('esbuild')
   await esbuild.build({
     absWorkingDir: join(dist, '..', 'src', 'console', 'ui'),

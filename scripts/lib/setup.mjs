@@ -1,7 +1,7 @@
 import { spawn, spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
+import { once } from 'node:events'
 import {
-  chmodSync,
   copyFileSync,
   existsSync,
   lstatSync,
@@ -10,27 +10,13 @@ import {
   readFileSync,
   renameSync,
   rmSync,
-  statSync,
   symlinkSync,
   writeFileSync,
 } from 'node:fs'
 import { constants } from 'node:os'
 import { join } from 'node:path'
-import {
-  bundleClient,
-  bundleConsole,
-  bundleStoreCommands,
-  bundleTesting,
-  bundleTypes,
-  hasTypes,
-} from './bundles.mjs'
+import { bundleClient, bundleProgram, bundleTesting, bundleTypes, hasTypes } from './bundles.mjs'
 import { takeLock } from './lock.mjs'
-
-/** How long what erased.mjs has kept stays: of a file that changed it is of no use any more. */
-const KEEP_ERASED_MS = 30 * 24 * 3600 * 1000
-
-/** The time after which a bundle of tests is one that was left behind. */
-const KEEP_BUNDLES_MS = 24 * 3600 * 1000
 
 const ON_WINDOWS = process.platform === 'win32'
 
@@ -49,7 +35,7 @@ const SOURCES = ['src', 'protos', 'tsconfig.json', 'tsconfig.build.json', 'packa
  */
 export async function setUp(root, options = {}) {
   const isTyped = () => !options.types || hasTypes(root)
-  if (!options.rebuild && !installProblem(root) && isFinished(root) && !buildProblem(root) && isTyped())
+  if (!options.rebuild && !installProblem(root) && hasCommand(root) && !buildProblem(root) && isTyped())
     return true
   const cache = join(root, '.cache')
   mkdirSync(cache, { recursive: true })
@@ -60,7 +46,7 @@ export async function setUp(root, options = {}) {
     removeLeftovers(root)
     const missing = installProblem(root)
     if (missing && !(await timed(`npm ci (${missing})`, () => install(root)))) return false
-    finishInstall(root)
+    linkCommand(root)
     const stale = options.rebuild ? 'asked for' : buildProblem(root)
     if (stale && !(await timed(`building (${stale})`, () => build(root)))) return false
     return isTyped() || (await timed('bundling the types', () => bundleTypes(root)))
@@ -112,9 +98,6 @@ export function installProblem(root) {
   if (!existsSync(modules)) return 'nothing is installed yet'
   const installed = readPackages(join(modules, '.package-lock.json'))
   if (!installed) return 'the last installation was not finished'
-  const platform = readText(platformFile(root))
-  if (platform !== undefined && platform !== thisPlatform())
-    return `installed for ${platform}, not for this Node`
   const locked = readPackages(join(root, 'package-lock.json')) ?? {}
   for (const [path, wanted] of Object.entries(locked)) {
     const found = installed[path]
@@ -146,38 +129,22 @@ function isForThisPlatform(wanted) {
   )
 }
 
-/** What compiled packages depend on: operating system, processor, Node's binary interface. */
-function thisPlatform() {
-  return `${process.platform}-${process.arch}-${process.versions.modules}`
-}
-
-/** @param {string} root */
-function platformFile(root) {
-  return join(root, 'node_modules', '.cache', 'balsa-platform')
-}
-
 /** @param {string} root */
 function commandFile(root) {
   return join(root, 'node_modules', '.bin', ON_WINDOWS ? 'balsa.cmd' : 'balsa')
 }
 
-/**
- * Whether an installation, perhaps one by hand, has had what `finishInstall` adds.
- * @param {string} root
- */
-function isFinished(root) {
-  const command = lstatSync(commandFile(root), { throwIfNoEntry: false })
-  return command !== undefined && readText(platformFile(root)) === thisPlatform()
+/** @param {string} root */
+function hasCommand(root) {
+  return lstatSync(commandFile(root), { throwIfNoEntry: false }) !== undefined
 }
 
 /**
- * Notes for which platform the packages are, and makes `npx balsa` mean this clone: npm links the commands of
- * dependencies only, and `npx` would keep a copy of its own or look for a package of that name elsewhere.
+ * Makes `npx balsa` run this clone. npm links only the commands of dependencies, so `npx` would keep its own copy or
+ * look for a package of that name in the registry.
  * @param {string} root
  */
-function finishInstall(root) {
-  mkdirSync(join(root, 'node_modules', '.cache'), { recursive: true })
-  writeFileSync(platformFile(root), thisPlatform())
+function linkCommand(root) {
   rmSync(commandFile(root), { force: true })
   // Windows lets only some users make links, and runs no JavaScript by itself.
   if (ON_WINDOWS) writeFileSync(commandFile(root), '@node "%~dp0..\\..\\dist\\cli\\main.js" %*\r\n')
@@ -194,19 +161,12 @@ async function install(root) {
   const flags = ['ci', '--include=dev', '--prefer-offline', '--no-audit', '--no-fund', '--loglevel=error']
   const code = await runNpm(flags, place)
   if (code !== 0) {
-    say(
-      [
-        `npm ci failed (exit code ${code}); what it says stands above. Nothing was changed. What usually helps:`,
-        '  no network: connect, or point npm at a registry that this machine reaches:',
-        '    npm config set registry https://…   (and `npm ping` to see whether it answers)',
-        '  a proxy: set HTTPS_PROXY; a company certificate: set NODE_EXTRA_CA_CERTS',
-        '  "can only install packages when … in sync": package.json was changed without its lock file: npm install',
-        'Then run the same command again.',
-      ].join('\n'),
-    )
+    say(`npm ci failed with exit code ${code}; nothing was changed. Fix the error above and try again.`)
     return false
   }
   replaceFolder(root, join(place, 'node_modules'), 'node_modules')
+  // Nothing else limits the growth of the caches.
+  removeEntries(join(root, '.cache'), /^(erased$|tests-)/)
   return true
 }
 
@@ -221,14 +181,7 @@ async function install(root) {
 export function buildProblem(root) {
   const stamp = readText(stampFile(join(root, 'dist')))
   if (stamp === undefined) return 'there is no build yet'
-  if (stamp !== hashOfSources(root)) return 'the sources changed'
-  for (const file of filesBelow(join(root, 'src'))) {
-    // The browser's code is bundled, not compiled file by file.
-    if (file.startsWith(join('console', 'ui'))) continue
-    const built = file.replace(/\.ts$/, '.js')
-    if (built !== file && !existsSync(join(root, 'dist', built))) return `dist/${built} is missing`
-  }
-  return undefined
+  return stamp === hashOfSources(root) ? undefined : 'the sources changed'
 }
 
 /** @param {string} folder */
@@ -248,12 +201,9 @@ async function build(root) {
     say('the build failed; what the compiler says stands above. The last good build, if any, stays in dist.')
     return false
   }
+  await bundleProgram(join(root, place))
   await bundleClient(join(root, place), join(root, place, 'index.cjs'), 'cjs')
-  await bundleStoreCommands(join(root, place))
   await bundleTesting(join(root, place))
-  await bundleConsole(join(root, place))
-  const main = join(root, place, 'cli', 'main.js')
-  if (existsSync(main)) chmodSync(main, 0o755)
   writeFileSync(join(root, place, 'commit'), commit)
   // Of the sources as they were before: what changed during the build is found the next time.
   writeFileSync(stampFile(join(root, place)), before)
@@ -327,33 +277,17 @@ function replaceFolder(root, finished, name) {
  * @param {string} root
  */
 function removeLeftovers(root) {
-  const cache = join(root, '.cache')
-  const left = readdirSync(cache).filter((name) => /^(install|old)-/.test(name))
-  for (const name of left) rmSync(join(cache, name), { recursive: true, force: true })
-  // Bundles of tests whose runner was killed. One that still runs is younger.
-  for (const name of readdirSync(cache).filter((name) => name.startsWith('tests-'))) {
-    const madeMs = statSync(join(cache, name), { throwIfNoEntry: false })?.mtimeMs ?? Infinity
-    if (madeMs < Date.now() - KEEP_BUNDLES_MS) rmSync(join(cache, name), { recursive: true, force: true })
-  }
-  const builds = readdirSync(root).filter((name) => name.startsWith('.build-'))
-  for (const name of builds) rmSync(join(root, name), { recursive: true, force: true })
-  const erased = join(cache, 'erased')
-  for (const name of existsSync(erased) ? readdirSync(erased) : []) {
-    const file = join(erased, name)
-    // A test that runs meanwhile may just have put it in place under its name.
-    const keptMs = statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? Infinity
-    if (keptMs < Date.now() - KEEP_ERASED_MS) rmSync(file, { force: true })
-  }
+  removeEntries(join(root, '.cache'), /^(install|old)-/)
+  removeEntries(root, /^\.build-/)
 }
 
-/** This process was told to end while it worked. */
-export class Interrupted extends Error {
-  /** @param {NodeJS.Signals} signal */
-  constructor(signal) {
-    super(`interrupted by ${signal}`)
-    /** The exit code that a shell gives for it. */
-    this.exitCode = 128 + constants.signals[signal]
-  }
+/**
+ * @param {string} directory
+ * @param {RegExp} pattern
+ */
+function removeEntries(directory, pattern) {
+  for (const name of readdirSync(directory))
+    if (pattern.test(name)) rmSync(join(directory, name), { recursive: true, force: true })
 }
 
 /**
@@ -375,28 +309,20 @@ export function runNpm(args, cwd) {
  * @param {string[]} args
  * @param {string} cwd
  * @returns {Promise<number>} its exit code
- * @throws {Interrupted}
  */
-function run(program, args, cwd) {
-  return new Promise((resolve, reject) => {
-    const child = spawn(program, args, { cwd, stdio: ['ignore', process.stderr, 'inherit'] })
-    /** @type {NodeJS.Signals[]} */
-    const signals = ['SIGINT', 'SIGTERM', 'SIGHUP']
-    /** @type {NodeJS.Signals | undefined} */
-    let told
-    /** @param {NodeJS.Signals} signal */
-    const end = (signal) => {
-      told = signal
-      child.kill('SIGTERM')
-    }
-    for (const signal of signals) process.on(signal, end)
-    child.on('error', reject)
-    child.on('close', (code) => {
-      for (const each of signals) process.off(each, end)
-      if (told) reject(new Interrupted(told))
-      else resolve(code ?? 1)
-    })
-  })
+async function run(program, args, cwd) {
+  const child = spawn(program, args, { cwd, stdio: ['ignore', process.stderr, 'inherit'] })
+  /** @param {NodeJS.Signals} signal */
+  const stop = (signal) => {
+    child.kill()
+    // The next setup takes over the lock and removes the leftovers.
+    process.exit(128 + constants.signals[signal])
+  }
+  const signals = ['SIGINT', 'SIGTERM', 'SIGHUP']
+  for (const signal of signals) process.on(signal, stop)
+  const [code] = await once(child, 'close')
+  for (const signal of signals) process.off(signal, stop)
+  return code ?? 1
 }
 
 /**

@@ -1,3 +1,5 @@
+// The build bundles the OpenTelemetry packages into this file. They are not installed in production, so no other file
+// may import them.
 import * as otel from '@opentelemetry/api'
 import { W3CTraceContextPropagator } from '@opentelemetry/core'
 import {
@@ -12,6 +14,13 @@ import { atMost, systemClock } from '../clock.ts'
 import type { RequestSpan, Tracer } from '../replica/diagnosis/tracer.ts'
 import { throttle } from '../transport/throttle.ts'
 import { type TraceContext, validTrace } from '../wire/trace-context.ts'
+
+/** The exporters by the names of their protocols. */
+export const EXPORTERS = Object.freeze({
+  'http/protobuf': () => import('@opentelemetry/exporter-trace-otlp-proto'),
+  'http/json': () => import('@opentelemetry/exporter-trace-otlp-http'),
+  grpc: () => import('@opentelemetry/exporter-trace-otlp-grpc'),
+})
 
 /** A node that stops waits this long for the collector to take the last spans, in milliseconds. */
 const FLUSH_MS = 2000

@@ -1,13 +1,6 @@
 import type { Logger } from 'pino'
 import type { Tracer } from '../replica/diagnosis/tracer.ts'
 
-/** The exporters by the names of their protocols. */
-const EXPORTERS = Object.freeze({
-  'http/protobuf': () => import('@opentelemetry/exporter-trace-otlp-proto'),
-  'http/json': () => import('@opentelemetry/exporter-trace-otlp-http'),
-  grpc: () => import('@opentelemetry/exporter-trace-otlp-grpc'),
-})
-
 /**
  * Loads and starts OpenTelemetry if the `OTEL_…` variables of the process ask for traces. Wrong values only cause a warning: platforms
  * set these variables for all programs, and a store must not stay down because of them.
@@ -26,6 +19,7 @@ export async function startTracing(
   try {
     if (!exporters.split(/\s*,\s*/).includes('otlp'))
       throw new Error('set OTEL_TRACES_EXPORTER to otlp or none')
+    const { EXPORTERS, OpenTelemetryTracer } = await import('./open-telemetry.ts')
     if (!Object.hasOwn(EXPORTERS, protocol))
       throw new Error(`set OTEL_EXPORTER_OTLP_PROTOCOL to one of ${Object.keys(EXPORTERS).join(', ')}`)
     // The exporter would silently send to its default address instead.
@@ -36,7 +30,6 @@ export async function startTracing(
     )
       throw new Error('set OTEL_EXPORTER_OTLP_ENDPOINT to a URL that begins with http:// or https://')
     const { OTLPTraceExporter } = await EXPORTERS[protocol as keyof typeof EXPORTERS]()
-    const { OpenTelemetryTracer } = await import('./open-telemetry.ts')
     const tracer = new OpenTelemetryTracer(new OTLPTraceExporter(), node, logger)
     logger.info({ protocol }, 'traces are on')
     return tracer

@@ -67,11 +67,6 @@ describe('a clone', () => {
     assert.equal(installProblem(root), 'node_modules/one is missing')
   })
 
-  it('was installed for another Node', () => {
-    write('node_modules/.cache/balsa-platform', 'plan9-mips-1')
-    assert.equal(installProblem(root), 'installed for plan9-mips-1, not for this Node')
-  })
-
   it('got another lock file: a package changed, came, or went', () => {
     const locks = [
       { 'node_modules/one': { ...one, version: '1.0.1' } },
@@ -119,17 +114,11 @@ describe('a clone', () => {
       ]) {
         write(path, ' ')
         assert.equal(buildProblem(root), 'the sources changed', path)
-        write('dist/new.js', '')
         write('dist/.sources', hashOfSources(root))
         assert.equal(buildProblem(root), undefined, path)
       }
       rmSync(join(root, 'src/new.ts'))
       assert.equal(buildProblem(root), 'the sources changed')
-    })
-
-    it('notices a file of the build that is gone', () => {
-      rmSync(join(root, 'dist/deep/a.js'))
-      assert.equal(buildProblem(root), 'dist/deep/a.js is missing')
     })
   })
 })

@@ -13,13 +13,26 @@ describe('the build', () => {
   // The compiler misses a dynamic import in a block that has `using`. So `using` needs a block of its own there.
   it('imports nothing that is TypeScript', () => {
     const files = readdirSync(DIST, { recursive: true, encoding: 'utf8' }).filter((file) =>
-      file.endsWith('.js'),
+      /\.c?js$/.test(file),
     )
     assert.ok(files.length > 100)
     const wrong = files.filter((file) =>
       /(?:from|import\()\s*['"][^'"]+\.ts['"]/.test(readFileSync(join(DIST, file), 'utf8')),
     )
     assert.deepEqual(wrong, [])
+  })
+
+  it('includes OpenTelemetry and its license, and imports none of its packages', () => {
+    const files = readdirSync(DIST, { recursive: true, encoding: 'utf8' }).filter((file) =>
+      /\.c?js$/.test(file),
+    )
+    const importsPackage = /(?:from |import\(|require\()['"]@opentelemetry\//
+    assert.deepEqual(
+      files.filter((file) => importsPackage.test(readFileSync(join(DIST, file), 'utf8'))),
+      [],
+    )
+    const notices = readFileSync(join(DIST, 'server', 'open-telemetry.LICENSE.txt'), 'utf8')
+    assert.match(notices, /@opentelemetry\/core [^]*Apache License/)
   })
 
   it('has one file of the client library for what wants CommonJS', async () => {
