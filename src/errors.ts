@@ -228,6 +228,13 @@ export class LockedError extends BalsaError {
   readonly retryable = true
 }
 
+/** The task of `lock(name, task)` ran to its end, but perhaps not under the lock. */
+export class LockLostError extends AbortedError {
+  constructor(message: string, options: BalsaErrorOptions = {}) {
+    super(message, { ...options, outcomeUnknown: true })
+  }
+}
+
 // By names that a minifier keeps, unlike those of classes.
 const MARKED = {
   BalsaError,
@@ -246,6 +253,7 @@ const MARKED = {
   RestoredError,
   WrongClusterError,
   LockedError,
+  LockLostError,
 }
 for (const [name, marked] of Object.entries(MARKED)) {
   const mark = Symbol.for(`balsa.${name}`)

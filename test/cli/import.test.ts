@@ -3,6 +3,7 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { PassThrough, Readable } from 'node:stream'
 import { before, describe, it } from 'node:test'
+import { toPairs } from '../../src/client/arguments.ts'
 import { InvalidArgumentError, OutcomeUnknownError } from '../../src/errors.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { entry, type FakeMethods, fakeWorld } from './support/fake-context.ts'
@@ -124,7 +125,7 @@ describe('balsa import of records', () => {
   it('finds the line that the cluster refuses', async () => {
     const { code, errors } = await run('a', lines(...numbered(9)), [], {
       putMany: (pairs) =>
-        pairs.some(([key]) => Buffer.from(key).toString() === 'k7')
+        toPairs(pairs).some(([key]) => Buffer.from(key).toString() === 'k7')
           ? Promise.reject(new InvalidArgumentError('too large'))
           : Promise.resolve({ revision: 1 }),
     })

@@ -10,15 +10,15 @@ import { until } from '../support/until.ts'
 
 type Method = Exclude<
   keyof BalsaClient,
-  keyof NodeJS.EventEmitter | symbol | 'connected' | 'namespace' | 'close'
+  keyof NodeJS.EventEmitter | symbol | 'connected' | 'failFastSignal' | 'namespace' | 'close'
 >
 
 const ALL = { prefix: '' }
 const first = (items: AsyncIterable<unknown>) => items[Symbol.asyncIterator]().next()
 
-/** The type checker finds a method that is missing here. For a watch, `timeoutMs` means something else. */
+/** The type checker finds a method that is missing here. For a watch, `timeoutMs` means something else, and `lead` has none. */
 const CALLS: Record<
-  Exclude<Method, 'watch'>,
+  Exclude<Method, 'watch' | 'lead'>,
   (client: BalsaClient, options: CallOptions) => Promise<unknown>
 > = {
   connect: (client, options) => client.connect(options),
@@ -29,6 +29,7 @@ const CALLS: Record<
   transaction: (client, options) => client.transaction({}, options),
   deleteRange: (client, options) => client.deleteRange(ALL, options),
   update: (client, options) => client.update('a', () => '', options),
+  touch: (client, options) => client.touch('a', options),
   compact: (client, options) => client.compact(1, options),
   get: (client, options) => client.get('a', options),
   getMany: (client, options) => client.getMany(['a'], options),
@@ -50,6 +51,8 @@ const CALLS: Record<
   changeMembers: (client, options) => client.changeMembers([], options),
   changeRights: (client, options) => client.changeRights({ action: 'disable' }, options),
   rights: (client, options) => client.rights(options),
+  changeAccessControl: (client, options) => client.changeAccessControl({ action: 'disable' }, options),
+  accessControl: (client, options) => client.accessControl(options),
   issueToken: (client, options) => client.issueToken(options),
   transferLeader: (client, options) => client.transferLeader(undefined, options),
 }

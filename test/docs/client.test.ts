@@ -16,7 +16,7 @@ const LIBRARY = new URL('../../src/index.ts', import.meta.url).href
 const ARGUMENTS: Readonly<Record<string, unknown>> = {
   ...{ key: 'a', value: 'b', condition: { absent: true }, pairs: [['a', 'b']], keys: ['a'] },
   ...{ range: { key: 'a' }, prefix: 'a/', revision: 1, body: {}, name: 'a', id: 'n1' },
-  ...{ changes: [], change: { action: 'enable' } },
+  ...{ task: () => {}, changes: [], change: { action: 'enable' } },
 }
 
 /** Options that these methods take like `scan`, although they make no difference or their types leave them out. */
@@ -25,6 +25,8 @@ const WITHOUT_USE: Readonly<Record<string, readonly string[]>> = {
   list: ['keysOnly'],
   history: ['keysOnly', 'reverse'],
 }
+
+const DEPRECATED = ['rights', 'changeRights']
 
 function sectionOf(heading: string): string {
   const section = text.split(/^## /m).find((part) => part.startsWith(`${heading}\n`))
@@ -66,6 +68,7 @@ describe('docs/client.md', () => {
     const names = Object.entries(Object.getOwnPropertyDescriptors(BalsaClient.prototype))
       .filter(([name, member]) => 'value' in member && !(name in EventEmitter.prototype))
       .map(([name]) => name)
+      .filter((name) => !DEPRECATED.includes(name))
     assert.deepEqual(methods.map(({ name }) => name).sort(), names.sort())
   })
 

@@ -31,6 +31,8 @@ const classes = Object.values<unknown>(errors).filter(
 describe('docs/errors.md', () => {
   const codes = rowsUnder('Codes')
   const balsaErrors = classes
+    // It shares the code of its base class.
+    .filter((Class) => Class !== errors.LockLostError)
     .map((Class) => new Class(''))
     .filter((error) => error instanceof errors.BalsaError)
 

@@ -34,7 +34,12 @@ interface Recipes {
     ) => Promise<void>
   }
   readonly 'Leader election': {
-    readonly leadOnce: (client: BalsaClient, address: string, lead: () => Promise<void>) => Promise<void>
+    readonly runScheduler: (
+      client: BalsaClient,
+      address: string,
+      schedule: () => Promise<void>,
+      stop: AbortSignal,
+    ) => Promise<void>
     readonly leaderAddress: (client: BalsaClient) => Promise<string | undefined>
   }
   readonly 'Rate limit': {
@@ -147,12 +152,17 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
   })
 
   it('has one leader at a time', async () => {
-    const { leadOnce, leaderAddress } = await recipe('Leader election')
+    const { runScheduler, leaderAddress } = await recipe('Leader election')
     const leaders: (string | undefined)[] = []
-    const lead = async () => {
-      leaders.push(await leaderAddress(client))
+    const run = (address: string) => {
+      const stop = new AbortController()
+      const schedule = async () => {
+        leaders.push(await leaderAddress(client))
+        stop.abort()
+      }
+      return runScheduler(client, address, schedule, stop.signal)
     }
-    await Promise.all(['a', 'b'].map((address) => leadOnce(client, address, lead)))
+    await Promise.all(['a', 'b'].map(run))
     assert.deepEqual(leaders.sort(), ['a', 'b'])
     assert.equal(await leaderAddress(client), undefined)
   })
