@@ -8,9 +8,18 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { join, posix } from 'node:path'
 import { bundleClient, hasTypes } from './bundles.mjs'
 import { buildProblem, runNpm, setUp } from './setup.mjs'
+
+/** The pages in `balsa-client`, with their titles. All of them would not fit in its 1 MB. */
+const CLIENT_PAGES = {
+  'docs/client.md': 'API reference',
+  'docs/errors.md': 'Errors',
+  'docs/recipes.md': 'Recipes',
+  'docs/client-monitoring.md': 'Monitoring',
+  'CHANGELOG.md': 'Changelog',
+}
 
 /**
  * Makes everything that the package `balsa` holds. npm asks for it before it packs this folder, whether for `npm pack` or for
@@ -74,26 +83,33 @@ async function writeClient(root, place) {
   copyFileSync(join(root, 'LICENSE'), join(place, 'LICENSE'))
   const readme = readFileSync(join(root, 'README.md'), 'utf8')
   const [example = ''] = /^```ts\n[^]*?^```\n/m.exec(readme) ?? []
-  const more = 'More is in [docs/client.md](docs/client.md) and [docs/errors.md](docs/errors.md).'
-  writeFileSync(
-    join(place, 'README.md'),
-    `# balsa-client\n\n${manifest.description}\n\n${example}\n${more}\n`,
-  )
+  const index = Object.entries(CLIENT_PAGES).map(([page, title]) => `- [${title}](${page})`)
+  const intro = `${manifest.description} It runs on Node.js, Bun and Deno.`
+  writeFileSync(join(place, 'README.md'), `# balsa-client\n\n${intro}\n\n${example}\n${index.join('\n')}\n`)
 
   mkdirSync(join(place, 'dist'))
   await bundleClient(dist, join(place, 'dist', 'index.js'), 'esm')
-  for (const name of ['index.cjs', 'index.d.ts', 'index.d.cts'])
-    copyFileSync(join(dist, name), join(place, 'dist', name))
+  for (const name of ['index.cjs', 'index.d.cts']) copyFileSync(join(dist, name), join(place, 'dist', name))
+  // Both formats have the same declarations, and a second copy would take 7% of the package.
+  writeFileSync(join(place, 'dist', 'index.d.ts'), "export * from './index.cjs'\n")
 
-  // Only the pages that the comments and messages name: with all, the package would be too large.
-  const types = readFileSync(join(dist, 'index.d.ts'), 'utf8') + readFileSync(join(dist, 'index.cjs'), 'utf8')
   mkdirSync(join(place, 'docs'))
-  for (const [page] of types.matchAll(/docs\/[a-z-]+\.md/g)) {
-    // The padding of table cells is up to a third of a page.
-    const text = readFileSync(join(root, page), 'utf8')
-    writeFileSync(
-      join(place, page),
-      text.replaceAll(/^\|.*/gm, (row) => row.replaceAll(/ {2,}\|/g, ' |')),
-    )
-  }
+  for (const page of Object.keys(CLIENT_PAGES))
+    writeFileSync(join(place, page), clientPage(page, readFileSync(join(root, page), 'utf8')))
+}
+
+/**
+ * Adapts a page to `balsa-client`. A link to a file that is not in the package becomes plain text, followed by the file's path
+ * in `balsa`. Table cells lose their padding, which is up to a third of a page.
+ *
+ * @param {string} page its path in the repository
+ * @param {string} text
+ */
+function clientPage(page, text) {
+  return text
+    .replaceAll(/\[([^\]]*)\]\((?!https?:)([^)#\s]+)[^)\s]*\)/g, (link, label, path) => {
+      const target = posix.join(posix.dirname(page), path)
+      return target in CLIENT_PAGES ? link : `${label} (\`balsa/${target}\`)`
+    })
+    .replaceAll(/^\|.*/gm, (row) => row.replaceAll(/ {2,}\|/g, ' |').replaceAll(/-{4,}/g, '---'))
 }

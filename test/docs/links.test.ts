@@ -1,38 +1,11 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { dirname, join, sep } from 'node:path'
 import { describe, it } from 'node:test'
+import { anchorsOf, deadLinks, linksOf } from './links.ts'
 
 const ROOT = dirname(dirname(import.meta.dirname))
-
-interface Link {
-  /** Relative to the page; empty for a link within it. */
-  readonly path: string
-  readonly anchor: string
-}
-
-/** The links of a page to files of the project. */
-function linksOf(text: string): Link[] {
-  const targets = Array.from(text.matchAll(/\]\(([^)\s]+)\)/g), ([, target = '']) => target)
-  return targets
-    .filter((target) => !/^https?:/.test(target))
-    .map((target) => {
-      const [path = '', anchor = ''] = target.split('#')
-      return { path, anchor }
-    })
-}
-
-/** The anchors of a page's headings, as GitHub makes them. */
-function anchorsOf(text: string): string[] {
-  const headings = Array.from(text.matchAll(/^#+ (.*)$/gm), ([, heading = '']) => heading)
-  return headings.map((heading) =>
-    heading
-      .toLowerCase()
-      .replaceAll(/[^\w -]/g, '')
-      .replaceAll(' ', '-'),
-  )
-}
 
 /** True for a page that holds nothing but links under headings: its subject has moved, and others still link to it. */
 function isSignpost(text: string): boolean {
@@ -52,14 +25,22 @@ describe('the documentation', () => {
 
   for (const page of pages) {
     it(`links from ${page} only to what exists`, () => {
-      const missing = linksOf(textOf(page)).filter(({ path, anchor }) => {
-        const target = path === '' ? page : join(dirname(page), path)
-        if (!existsSync(join(ROOT, target))) return true
-        return anchor !== '' && !anchorsOf(textOf(target)).includes(anchor)
-      })
-      assert.deepEqual(missing, [])
+      assert.deepEqual(deadLinks(ROOT, page), [])
     })
   }
+
+  it('links from packaged pages only to packaged files', () => {
+    const { files } = JSON.parse(textOf('package.json')) as { files: string[] }
+    const isPackaged = (path: string) => [...files, 'README.md', 'LICENSE'].includes(path.split(sep)[0]!)
+    const outside = pages
+      .filter((page) => isPackaged(join(page)))
+      .flatMap((page) =>
+        linksOf(textOf(page))
+          .filter(({ path }) => path !== '' && !isPackaged(join(dirname(page), path)))
+          .map(({ path }) => `${page}: ${path}`),
+      )
+    assert.deepEqual(outside, [], 'name these files in backticks instead of linking them')
+  })
 
   it('names every page of docs in the README', () => {
     const index = linksOf(textOf('README.md')).map(({ path }) => path)

@@ -4,11 +4,12 @@ import { once } from 'node:events'
 import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { after, before, describe, it } from 'node:test'
+import { after, before, describe, it, type TestContext } from 'node:test'
 import { promisify, stripVTControlCharacters } from 'node:util'
 import { clusterFile } from '../cli/support/local-cluster.ts'
+import { deadLinks } from '../docs/links.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
-import { OLDER_PROGRAM, PROGRAM, typedProgram } from './programs.ts'
+import { OLDER_PROGRAM, PROGRAM, RUNTIME_PROGRAM, typedProgram } from './programs.ts'
 
 const ROOT = dirname(dirname(import.meta.dirname))
 const execute = promisify(execFile)
@@ -51,6 +52,8 @@ describe('the packages', { skip: SKIP }, () => {
   const light = folder('light')
   /** Has test runners and Keyv, and finds the packages in the folder above. */
   const runners = folder('both/runners')
+  /** Has Bun, Deno and pnpm. */
+  const tools = folder('tools')
   let cluster: ChildProcess | undefined
   let endpoints: string[] = []
 
@@ -65,7 +68,7 @@ describe('the packages', { skip: SKIP }, () => {
     git('add', '--all')
     git('-c', 'user.name=test', '-c', 'user.email=test@localhost', 'commit', '--message=all')
 
-    for (const each of [light, both]) writeFileSync(join(each, 'package.json'), '{}')
+    for (const each of [light, both, tools]) writeFileSync(join(each, 'package.json'), '{}')
     const fromTarball = async (): Promise<void> => {
       await npm(clone, 'pack')
       await npm(clone, 'run', 'package')
@@ -78,6 +81,8 @@ describe('the packages', { skip: SKIP }, () => {
       npm(both, 'install', `git+file://${clone}`, ...compilers),
       // Without scripts, because Keyv's suite would compile an SQLite that it does not use.
       npm(runners, 'ci', '--ignore-scripts', '--prefer-offline'),
+      // Optional, so that npm leaves out one that has no build for this platform.
+      npm(tools, 'install', '--save-optional', '--prefer-offline', 'bun@1', 'deno@2', 'pnpm@10'),
     ])
     cpSync(join(light, 'node_modules/balsa-client'), join(both, 'node_modules/balsa-client'), {
       recursive: true,
@@ -123,6 +128,55 @@ describe('the packages', { skip: SKIP }, () => {
         name,
       )
     }
+  })
+
+  it('have the changelog, and no dead links', () => {
+    for (const name of ['balsa', 'balsa-client']) {
+      const own = join(both, 'node_modules', name)
+      const pages = filesOf(own).filter((file) => file.endsWith('.md') && !file.startsWith('node_modules'))
+      assert.ok(pages.includes('CHANGELOG.md') && pages.includes('docs/client.md'), name)
+      for (const page of pages) assert.deepEqual(deadLinks(own, page), [], `${name}/${page}`)
+    }
+  })
+
+  /** Returns a function that runs an installed tool, or skips the test if the tool cannot run on this machine. */
+  async function tool(t: TestContext, name: string) {
+    const home = folder(`home-of-${name}`)
+    const env = {
+      ...process.env,
+      HOME: home,
+      DENO_DIR: home,
+      DENO_NO_UPDATE_CHECK: '1',
+      DO_NOT_TRACK: '1',
+      NO_COLOR: '1',
+    }
+    const run = (cwd: string, ...args: string[]) =>
+      execute(join(tools, 'node_modules/.bin', name), args, { cwd, env, timeout: 60_000 })
+    return run(tools, '--version').then(
+      () => run,
+      (error: Error) => t.skip(`SKIPPED: ${name} does not run on this machine: ${error.message}`),
+    )
+  }
+  const RUNTIME_OUTPUT = 'wash\n1000000\nLOCKED\nAbortedError\n'
+
+  for (const [name, ...args] of [['bun'], ['deno', 'run', '--allow-net']] as const) {
+    it(`work under ${name}`, async (t) => {
+      const run = await tool(t, name)
+      if (!run) return
+      writeFileSync(join(light, 'runtime.mjs'), RUNTIME_PROGRAM)
+      assert.equal((await run(light, ...args, 'runtime.mjs', name, ...endpoints)).stdout, RUNTIME_OUTPUT)
+    })
+  }
+
+  it('work when installed with pnpm', async (t) => {
+    const run = await tool(t, 'pnpm')
+    if (!run) return
+    const cwd = folder('pnpm')
+    writeFileSync(join(cwd, 'package.json'), '{}')
+    writeFileSync(join(cwd, 'runtime.mjs'), RUNTIME_PROGRAM)
+    await run(cwd, 'add', '--offline', join(clone, 'packages/balsa-client-0.2.0.tgz'))
+    const { stdout } = await execute(process.execPath, ['runtime.mjs', 'pnpm', ...endpoints], { cwd })
+    assert.equal(stdout, RUNTIME_OUTPUT)
   })
 
   it('are light if only the client is wanted', async () => {
@@ -199,7 +253,7 @@ describe('the packages', { skip: SKIP }, () => {
 
   describe('have types', () => {
     it('of everything that a signature names', () => {
-      const types = readFileSync(join(both, 'node_modules/balsa-client/dist/index.d.ts'), 'utf8')
+      const types = readFileSync(join(both, 'node_modules/balsa-client/dist/index.d.cts'), 'utf8')
       assert.ok(types.match(/^export (declare |abstract )*(class|interface|type) /gm)!.length > 50)
       assert.deepEqual(types.match(/^(declare |abstract )*(class|interface|type) .*/gm) ?? [], [])
     })

@@ -79,7 +79,7 @@ describe('the build', () => {
       paths.filter((path) => !existsSync(join(ROOT, path))),
       [],
     )
-    const map = JSON.parse(readFileSync(join(DIST, 'index.js.map'), 'utf8')) as { sourcesContent?: string[] }
-    assert.equal(map.sourcesContent?.length, 1)
+    const map = JSON.parse(readFileSync(join(DIST, 'index.js.map'), 'utf8')) as { sources: string[] }
+    assert.deepEqual(map.sources, ['../src/index.ts'])
   })
 })
