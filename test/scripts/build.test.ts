@@ -67,7 +67,7 @@ describe('the build', () => {
     assert.ok(!(new other.TimeoutError('') instanceof Own) && !(new one.TimeoutError('') instanceof Own))
   })
 
-  it('has what package.json names, and source maps that need no file of this clone', () => {
+  it('has what package.json names, and source maps that point to the packaged sources', () => {
     const manifest = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as Record<string, unknown>
     const { main, types, typesVersions, exports, bin } = manifest
     const named = JSON.stringify([main, types, typesVersions, exports, bin]).matchAll(

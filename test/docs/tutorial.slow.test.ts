@@ -1,0 +1,151 @@
+import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, it } from 'node:test'
+import { fileURLToPath } from 'node:url'
+import { BalsaClient } from '../../src/index.ts'
+import { clusterFile } from '../cli/support/local-cluster.ts'
+import { callConsole } from '../support/console.ts'
+import { temporaryFolder } from '../support/temporary-folder.ts'
+import { until } from '../support/until.ts'
+
+const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
+const PAGE = readFileSync(new URL('../../docs/tutorial.md', import.meta.url), 'utf8')
+
+/** What `npm start` and `npx balsa` run in a built clone, but on free ports. */
+const PRELUDE = `
+npm() { [ "$1 $2" = 'start --' ] && shift 2 && exec "$NODE" "$CLI" cluster start --base-port 0 "$@"; }
+npx() { [ "$1" = balsa ] && shift && exec "$NODE" "$CLI" "$@"; }
+`
+
+interface Step {
+  readonly command: string
+  /** Undefined if the page does not show the output. */
+  readonly output?: string
+}
+
+function stepsOf(page: string): Step[] {
+  return [...page.matchAll(/^```(sh|console)\n(.*?)^```$/gms)].flatMap(([, language, block = '']): Step[] =>
+    language === 'sh'
+      ? block
+          .trimEnd()
+          .split('\n')
+          .map((command) => ({ command }))
+      : [...block.matchAll(/^\$ (.*)\n((?:[^$].*\n)*)/gm)].map(([, command = '', output]) => ({
+          command,
+          output,
+        })),
+  )
+}
+
+/** Runs the page's commands in order, each in its own shell. */
+class Reader implements AsyncDisposable {
+  readonly dir = temporaryFolder()
+  readonly steps = stepsOf(PAGE)
+  readonly #interrupts: (() => Promise<unknown>)[] = []
+  #endpoints: string[] = []
+
+  /** Starts the next command, which must contain `expected`. */
+  start(expected: string) {
+    const { command, output } = this.steps.shift()!
+    assert.ok(command.includes(expected), `expected "${expected}", but the page has: ${command}`)
+    const env = {
+      NODE: process.execPath,
+      CLI,
+      BALSA_WARM_UP: 'off',
+      BALSA_ENDPOINTS: this.#endpoints.join() || undefined,
+    }
+    const child = spawn('sh', ['-c', PRELUDE + command], { cwd: this.dir, env: { ...process.env, ...env } })
+    let stdout = ''
+    let stderr = ''
+    child.stdout.on('data', (chunk) => (stdout += String(chunk)))
+    child.stderr.on('data', (chunk) => (stderr += String(chunk)))
+    const evidence = () => `\n$ ${command}\n${stdout}${stderr}`
+    const closed = once(child, 'close')
+    const interrupt = () => (child.kill('SIGINT'), closed)
+    this.#interrupts.push(interrupt)
+    return {
+      command,
+      interrupt,
+      stdout: () => stdout,
+      pressEnter: () => child.stdin.write('\n'),
+      prints: (text = output!) => until(JSON.stringify(text), () => stdout.includes(text), { evidence }),
+      async exits(code = 0) {
+        assert.equal((await closed)[0], code, evidence())
+        if (output !== undefined) assert.equal(stdout, output, evidence())
+        return stdout
+      },
+    }
+  }
+
+  run(expected: string, code?: number): Promise<string> {
+    return this.start(expected).exits(code)
+  }
+
+  async startCluster() {
+    this.#endpoints = []
+    const cluster = this.start('npm start')
+    await cluster.prints('/console')
+    const nodes = clusterFile(join(this.dir, /--dir (\S+)/.exec(cluster.command)![1]!))
+    this.#endpoints = nodes.map(({ clientAddress }) => clientAddress)
+    return { ...cluster, nodes }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const interrupt of this.#interrupts.toReversed()) await interrupt()
+  }
+}
+
+describe('docs/tutorial.md', () => {
+  it('works from the first command to the last', async () => {
+    await using reader = new Reader()
+    const cluster = await reader.startCluster()
+    assert.match(await reader.run('status'), /leader/)
+    for (const command of ['put', 'put', 'get', 'get']) await reader.run(command)
+
+    const watch = reader.start('watch')
+    await watch.prints()
+    await reader.run('put')
+    await watch.prints('4\tconfig/color\tgreen\n')
+
+    // These are the requests behind the console's pages and its Crash and Start buttons.
+    const before = await callConsole(cluster.nodes[0]!.clientAddress, 'cluster', {})
+    const id = before.leader!
+    const survivor = cluster.nodes.find((node) => node.id !== id)!.clientAddress
+    const consoleShows = (what: string, holds: (node: (typeof before.nodes)[number]) => boolean) =>
+      until(what, async () => {
+        const { leader, term, nodes } = await callConsole(survivor, 'cluster', {})
+        return leader !== null && term > before.term && holds(nodes.find((node) => node.id === id)!)
+      })
+    await callConsole(survivor, 'controlNode', { id, action: 'crash' })
+    await consoleShows('a new leader and a dead node', (node) => !node.reachable)
+    await reader.run('put')
+    await watch.prints('5\tconfig/color\tred\n')
+    assert.deepEqual(watch.stdout().match(/^\d+/gm), ['2', '3', '4', '5'])
+    await callConsole(survivor, 'controlNode', { id, action: 'start' })
+    await consoleShows('the node to catch up', (node) => node.details?.revision === 5)
+    await watch.interrupt()
+
+    const holder = reader.start('lock')
+    await holder.prints()
+    assert.equal(await reader.run('--wait 0s', 75), '')
+    const waiter = reader.start('lock')
+    await using client = new BalsaClient({ endpoints: [survivor] })
+    await until('the waiter to queue', async () => (await client.count({ prefix: 'report/' })) === 2)
+    assert.equal(waiter.stdout(), '')
+    holder.pressEnter()
+    await Promise.all([holder.exits(), waiter.exits()])
+
+    for (const command of ['backup', 'delete', 'count', 'restore']) await reader.run(command)
+    await cluster.interrupt()
+    const restored = await reader.startCluster()
+    await reader.run('get')
+
+    await restored.interrupt()
+    await reader.run('rm')
+    assert.deepEqual(readdirSync(reader.dir), [])
+    assert.deepEqual(reader.steps, [])
+  })
+})
