@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import type { Mirror } from 'balsa'
+import type { Mirror } from 'balsa-client'
 
 /**
  * Whether a feature is on for a user. The value of a flag is the percentage of users who get it. A mirror answers from memory, also

@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { BalsaClient } from 'balsa'
+import { BalsaClient } from 'balsa-client'
 import { startService } from './service.ts'
 
 const { BALSA_ENDPOINTS = '127.0.0.1:7001', PORT = '3000' } = process.env

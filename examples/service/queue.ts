@@ -1,4 +1,4 @@
-import type { BalsaClient, Entry, Lease } from 'balsa'
+import type { BalsaClient, Entry, Lease } from 'balsa-client'
 
 /** Does a job. It may run twice for one job, if a worker dies or loses the cluster. Only one outcome is recorded. */
 export type Handler = (input: unknown, signal: AbortSignal) => Promise<unknown>

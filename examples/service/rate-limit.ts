@@ -1,4 +1,4 @@
-import type { BalsaClient } from 'balsa'
+import type { BalsaClient } from 'balsa-client'
 
 const WINDOW_MS = 60_000
 

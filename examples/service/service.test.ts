@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
 import { EventEmitter, once } from 'node:events'
 import { after, describe, it, type TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
 import { isDeepStrictEqual } from 'node:util'
 import { startTestCluster } from 'balsa/testing'
 import { type Service, type ServiceOptions, startService } from './service.ts'
@@ -35,6 +37,21 @@ async function eventually(read: () => Promise<unknown>, expected: unknown): Prom
 
 describe('the example service', () => {
   after(() => cluster.stop())
+
+  it('starts with the command in its README', async () => {
+    const args = ['--import', './scripts/lib/erase-types.mjs', 'examples/service/main.ts']
+    const child = spawn(process.execPath, args, {
+      cwd: fileURLToPath(new URL('../..', import.meta.url)),
+      env: { ...process.env, PORT: '0', BALSA_ENDPOINTS: cluster.endpoints.join() },
+      stdio: ['ignore', 'pipe', 'inherit'],
+    })
+    const exited = once(child, 'exit')
+    let output = ''
+    for await (const chunk of child.stdout) if ((output += String(chunk)).includes('listening on')) break
+    child.kill('SIGKILL')
+    await exited
+    assert.match(output, /listening on http:/)
+  })
 
   it('finishes every job while leaders are killed', async (t) => {
     await using one = await start(t)
