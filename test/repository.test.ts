@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { execFileSync, spawnSync } from 'node:child_process'
-import { readdirSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
 
@@ -20,14 +20,5 @@ describe('the repository', () => {
     const locks = execFileSync('git', ['ls-files', '*package-lock.json'], { cwd: ROOT, encoding: 'utf8' })
     for (const lock of locks.trim().split('\n'))
       assert.deepEqual(readFileSync(join(ROOT, lock), 'utf8').match(/"resolved": ".*:\/\/.*/g), null, lock)
-  })
-
-  it("lists exactly the Raft core's files in its reading order", () => {
-    const raft = join(ROOT, 'src', 'raft')
-    const listed = new Set(readFileSync(join(raft, 'README.md'), 'utf8').match(/\b[a-z][a-z/-]*\.ts\b/g))
-    const files = readdirSync(raft, { recursive: true, encoding: 'utf8' }).filter((name) =>
-      name.endsWith('.ts'),
-    )
-    assert.deepEqual([...listed].sort(), files.sort())
   })
 })

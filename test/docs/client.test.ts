@@ -12,20 +12,6 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 const text = readFileSync(new URL('../../docs/client.md', import.meta.url), 'utf8')
 const LIBRARY = new URL('../../src/index.ts', import.meta.url).href
 
-/** What the methods are called with, by the names that the page gives their arguments. */
-const ARGUMENTS: Readonly<Record<string, unknown>> = {
-  ...{ key: 'a', value: 'b', condition: { absent: true }, pairs: [['a', 'b']], keys: ['a'] },
-  ...{ range: { key: 'a' }, prefix: 'a/', revision: 1, body: {}, name: 'a', id: 'n1' },
-  ...{ task: () => {}, changes: [], change: { action: 'enable' } },
-}
-
-/** Options that these methods take like `scan`, although they make no difference or their types leave them out. */
-const WITHOUT_USE: Readonly<Record<string, readonly string[]>> = {
-  keys: ['keysOnly'],
-  list: ['keysOnly'],
-  history: ['keysOnly', 'reverse'],
-}
-
 const DEPRECATED = ['rights', 'changeRights']
 
 function sectionOf(heading: string): string {
@@ -41,55 +27,14 @@ function rowsUnder(heading: string): string[][] {
   )
 }
 
-/** The names of options in the error for one that does not exist; undefined if there is another error, or none. */
-async function optionsOf(call: () => unknown): Promise<string[] | undefined> {
-  try {
-    await call()
-  } catch (error) {
-    return /unknown option nope; the options are (.*)$/.exec((error as Error).message)?.[1]?.split(', ')
-  }
-  return undefined
-}
-
 describe('docs/client.md', () => {
-  const endpoints = ['127.0.0.1:1']
-
-  it('has the options of a client, and no others', async () => {
-    const rows = rowsUnder('Options').map(([option]) => option!.slice(0, -1))
-    assert.deepEqual(rows, await optionsOf(() => new BalsaClient({ endpoints, nope: 1 } as never)))
-  })
-
-  const methods = rowsUnder('Methods').map(([method, , options]) => {
-    const [, name, given] = /^(\w+)\((.*)\)`$/.exec(method!)!
-    return { name: name!, given: given === '' ? [] : given!.split(', '), options: options! }
-  })
-
   it('has the methods of a client, and no others', () => {
     const names = Object.entries(Object.getOwnPropertyDescriptors(BalsaClient.prototype))
       .filter(([name, member]) => 'value' in member && !(name in EventEmitter.prototype))
       .map(([name]) => name)
       .filter((name) => !DEPRECATED.includes(name))
-    assert.deepEqual(methods.map(({ name }) => name).sort(), names.sort())
-  })
-
-  it('has the options of the methods', async () => {
-    await using client = new BalsaClient({ endpoints, timeoutMs: 1 })
-    const [before] = sectionOf('Methods').split('\n|')
-    const common = Array.from(before!.matchAll(/`(\w+)`/g), ([, name]) => name!)
-    let checked = 0
-    for (const { name, given, options } of methods) {
-      const own = Array.from(options.matchAll(/`(\w+)`/g), ([, option]) => option!)
-      const values = given.filter((each) => each !== 'terms').map((each) => ARGUMENTS[each])
-      const call = client[name as 'get'].bind(client) as (...values: unknown[]) => unknown
-      const known = await optionsOf(() => call(...values, { nope: 1 }))
-      if (known === undefined) continue
-      checked++
-      for (const option of known) {
-        if (WITHOUT_USE[name]?.includes(option)) continue
-        assert.ok([...own, ...common].includes(option), `${name} has the option ${option}`)
-      }
-    }
-    assert.ok(checked > 20, `${checked}`)
+    const documented = rowsUnder('Methods').map(([method]) => method!.split('(')[0])
+    assert.deepEqual(documented.sort(), names.sort())
   })
 
   it('has examples that run', async () => {

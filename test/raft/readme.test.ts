@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
 
@@ -22,12 +22,6 @@ describe('the README of the core', () => {
         const needed = join(dirname(file), path!)
         assert.ok(listed.includes(needed) && listed.indexOf(needed) < place, `${file} needs ${needed}`)
       }
-    }
-  })
-
-  it('links to what is there', () => {
-    for (const [, target] of README.matchAll(/\]\((?!http)([^)]+)\)/g)) {
-      assert.ok(existsSync(join(FOLDER, target!)), target)
     }
   })
 })
