@@ -59,7 +59,8 @@ describe('the build', () => {
         const found = Object.keys(other).filter(
           (each) => each.endsWith('Error') && error instanceof b[each as 'TimeoutError'],
         )
-        assert.deepEqual(found.sort(), ['BalsaError', name].sort())
+        const parents = name === 'LockLostError' ? ['BalsaError', 'AbortedError'] : ['BalsaError']
+        assert.deepEqual(found.sort(), [...parents, name].sort())
       }
     }
     class Own extends other.TimeoutError {}
