@@ -16,4 +16,4 @@ ask='exec 3<>"/dev/tcp/$0/$1" || exit 1
 bash --norc -c "$ask" "${host%]}" "${at##*:}" 2>&1
 code=$?
 [ $code = 127 ] || exit $code
-exec balsa health --endpoints "$node" --time-out 2s
+exec balsa health --endpoints "$node" --timeout 2s

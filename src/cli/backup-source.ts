@@ -5,7 +5,7 @@ import { explainWait } from './progress.ts'
 
 /**
  * Asks the nodes of `--endpoints` for a copy of the cluster's state, and shows progress while it waits. Here
- * `--time-out` limits how long a node may send nothing.
+ * `--timeout` limits how long a node may send nothing.
  *
  * @param signal ends the backup at any time
  * @throws BalsaError if no node starts a backup

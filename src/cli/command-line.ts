@@ -1,4 +1,6 @@
-import { Argument, Option, type Command } from 'commander'
+import { Argument, CommanderError, Option, type Command } from 'commander'
+import { nearest } from '../config/spelling.ts'
+import { ALIASES, COMMAND_HINTS, OPTION_COMMANDS, OPTION_HINTS } from './aliases.ts'
 import { UsageError } from './failure.ts'
 
 /**
@@ -10,31 +12,8 @@ export class TextArgument extends Argument {}
 /** An option in the place of such an operand, as in `cas KEY --absent NEW`. */
 export class OptionInPlace extends Option {}
 
-/** Accepted short names of commands. */
-const ALIASES: Readonly<Record<string, string>> = Object.freeze({
-  del: 'delete',
-  rm: 'delete',
-  cp: 'copy',
-  mv: 'move',
-})
-
-/** Names of commands in other stores. They are refused with a hint to Balsa's name. */
-const OTHER_NAMES: Readonly<Record<string, string>> = Object.freeze({
-  set: 'put',
-  write: 'put',
-  read: 'get',
-  cat: 'get',
-  remove: 'delete',
-  unset: 'delete',
-  start: 'cluster start',
-  dump: 'backup',
-  save: 'backup',
-  list: 'ls',
-  keys: 'ls',
-  dir: 'ls',
-  scan: 'get --prefix',
-  rename: 'move',
-})
+/** A `--prefix` that replaces the key operand. As in etcdctl, it can also be a switch that turns the key into a prefix. */
+export class PrefixOption extends Option {}
 
 /** Matches words that look like an option. `-5` and `-----BEGIN` do not. */
 const OPTION = /^(--?[A-Za-z][A-Za-z0-9-]*)(?:=.*)?$/s
@@ -47,14 +26,15 @@ interface Part {
   /** The option's name; undefined for an operand. */
   readonly flag: string | undefined
   readonly words: readonly string[]
+  /** The index of its first word in the command line. */
+  readonly at: number
   /** True for an option that needs a value but is the last word. */
   readonly lacksValue: boolean
 }
 
 /** The name of the command in a command line, in its long form. Undefined if there is none. */
 export function commandIn(args: readonly string[], program: Command): string | undefined {
-  const name = partsOf(args, program.options).find(({ flag }) => flag === undefined)?.words[0]
-  return name === undefined ? undefined : longName(name)
+  return operandsOf(partsOf(expandAliases(args, program), program.options))[0]
 }
 
 /**
@@ -62,21 +42,31 @@ export function commandIn(args: readonly string[], program: Command): string | u
  * must come before the first operand or after the last. `--help` is refused next to operands, because the command would
  * write nothing and still succeed. After `--` everything is an operand.
  *
- * @param args the words without the names of Node and script
+ * @param given the words without the names of Node and script
  * @throws UsageError if a word could be an option or an operand
  */
-export function readCommandLine(args: readonly string[], program: Command): string[] {
+export function readCommandLine(given: readonly string[], program: Command): string[] {
+  const args = expandAliases(given, program)
   const lossy = args.find((word) => word.includes('\uFFFD'))
   if (lossy !== undefined) throw notText(lossy)
   const name = commandIn(args, program)
-  if (name === undefined) return [...args]
+  assertNoHint(args, program)
   if (name === 'help') return helpOn(args, program)
-  const command = commandOf(program, name)
-  if (command === undefined) {
-    assertNoOtherName(name, program)
-    return [...args]
+  const place = placeAfter(args, program)
+  const { command } = place
+  // Commander reports an unknown command, unless it is really the value of an unknown option.
+  const isUnknown = command.commands.length > 0 && command.registeredArguments.length === 0
+  if (isUnknown && place.operands.length > 0) {
+    assertKnownOptions(args.slice(0, place.operands[0]!.at), place)
+    return args
   }
-  if (!command.registeredArguments.some((argument) => argument instanceof TextArgument)) return [...args]
+  const words = normalizePrefix(args, place)
+  assertKnownOptions(words, place)
+  if (!command.registeredArguments.some((argument) => argument instanceof TextArgument)) return words
+  return separateOperands(words, command, program)
+}
+
+function separateOperands(args: readonly string[], command: Command, program: Command): string[] {
   const options: string[] = []
   const operands: string[] = []
   let between: string | undefined
@@ -101,13 +91,12 @@ export function readCommandLine(args: readonly string[], program: Command): stri
 }
 
 /** Sorts the words of a command line into options and operands. */
-export function partsOf(args: readonly string[], options: readonly Option[]): Part[] {
+function partsOf(args: readonly string[], options: readonly Option[]): Part[] {
   const parts: Part[] = []
   for (let at = 0; at < args.length; at++) {
     const word = args[at]!
     if (word === '--') {
-      for (const operand of args.slice(at + 1))
-        parts.push({ flag: undefined, words: [operand], lacksValue: false })
+      while (++at < args.length) parts.push({ flag: undefined, words: [args[at]!], at, lacksValue: false })
       break
     }
     const flag = OPTION.exec(word)?.[1]
@@ -115,7 +104,7 @@ export function partsOf(args: readonly string[], options: readonly Option[]): Pa
       flag === word &&
       options.some(({ required, long, short }) => required && (long === flag || short === flag))
     const lacksValue = takesNext && at + 1 === args.length
-    parts.push({ flag, words: args.slice(at, at + (takesNext ? 2 : 1)), lacksValue })
+    parts.push({ flag, words: args.slice(at, at + (takesNext ? 2 : 1)), at, lacksValue })
     if (takesNext) at++
   }
   return parts
@@ -127,13 +116,111 @@ function withNameFirst(parts: readonly Part[]): Part[] {
   return [parts[at]!, ...parts.slice(0, at), ...parts.slice(at + 1)]
 }
 
-function longName(name: string): string {
-  return Object.hasOwn(ALIASES, name) ? ALIASES[name]! : name
+function operandsOf(parts: readonly Part[]): string[] {
+  return parts.flatMap(({ flag, words }) => (flag === undefined ? words : []))
 }
 
-/** Finds a command by its long or short name. */
-export function commandOf(parent: Command, name: string): Command | undefined {
-  return parent.commands.find((command) => command.name() === longName(name))
+/** The operands that can name a command, which follow `help` if there is one. */
+function namesIn(args: readonly string[], program: Command): Part[] {
+  const operands = partsOf(args, program.options).filter(({ flag }) => flag === undefined)
+  return operands.slice(operands[0]?.words[0] === 'help' ? 1 : 0)
+}
+
+/** Looks up the first two names in a table, or else the first one. */
+function lookUp(table: ReadonlyMap<string, string>, names: readonly Part[]) {
+  for (const parts of [names.slice(0, 2), names.slice(0, 1)]) {
+    const name = operandsOf(parts).join(' ')
+    const value = table.get(name)
+    if (value !== undefined) return { parts, name, value }
+  }
+  return undefined
+}
+
+/** Replaces an alias such as `del` or `member list` with the command that it stands for. */
+export function expandAliases(args: readonly string[], program: Command): string[] {
+  const { parts = [], value = '' } = lookUp(ALIASES, namesIn(args, program)) ?? {}
+  return args.flatMap((word, at) =>
+    at === parts[0]?.at ? value.split(' ') : at === parts[1]?.at ? [] : word,
+  )
+}
+
+function commandOf(parent: Command, name: string): Command | undefined {
+  return parent.commands.find((command) => command.name() === name)
+}
+
+interface Place {
+  /** The innermost command so far. */
+  readonly command: Command
+  /** Its options, and those of the commands around it. */
+  readonly options: readonly Option[]
+  /** The operands that follow its name. */
+  readonly operands: readonly Part[]
+  readonly awaitsValue: Option | undefined
+}
+
+/** Finds the command that these words select, which may be a subcommand. */
+export function placeAfter(words: readonly string[], program: Command): Place {
+  const options: Option[] = []
+  for (let command = program, depth = 0; ; depth++) {
+    options.push(
+      ...command.createHelp().visibleOptions(command),
+      ...command.options.filter(({ hidden }) => hidden),
+    )
+    const parts = partsOf(words, options)
+    const operands = parts.filter(({ flag }) => flag === undefined).slice(depth)
+    const inner = commandOf(command, operands[0]?.words[0] ?? '')
+    if (inner === undefined) {
+      const last = parts.at(-1)
+      const awaitsValue = last?.lacksValue
+        ? options.find(({ long, short }) => [long, short].includes(last.flag))
+        : undefined
+      return { command, options, operands, awaitsValue }
+    }
+    command = inner
+  }
+}
+
+/** Rewrites `P --prefix`, `--prefix P` and `--prefix=P` to the form that the command declares. */
+function normalizePrefix(args: string[], { command, options, operands }: Place): string[] {
+  const [prefix, another] = partsOf(args, options).filter(({ flag }) => flag === '--prefix')
+  if (prefix === undefined || another !== undefined) return args
+  const isSwitch = args[prefix.at] === '--prefix'
+  const others = args.toSpliced(prefix.at, 1)
+
+  // Without an operand, `--prefix` always takes a value. So the switch never changes what `delete --prefix X` deletes.
+  if (command.options.some((option) => option instanceof PrefixOption)) {
+    if (!isSwitch || operands.length === 0) return args
+    const [key, ...more] = operandsOf(partsOf(others, options)).slice(1)
+    if (key === undefined || more.length > 0) throw new UsageError('--prefix needs exactly one prefix')
+    const rest = partsOf(others, options).filter(({ flag }) => flag !== undefined)
+    return [command.name(), `--prefix=${key}`, ...rest.flatMap(({ words }) => words)]
+  }
+
+  if (!['prefix', 'from'].includes(command.registeredArguments[0]?.name() ?? '')) return args
+  const before = operands.filter(({ at }) => at < prefix.at).length
+  if (before === 0 && !isSwitch) {
+    const value = args[prefix.at]!.slice('--prefix='.length)
+    if (!value.startsWith('-')) return args.with(prefix.at, value)
+  }
+  // In `export a --prefix b`, either operand could be the prefix.
+  if (isSwitch && (before === 0 || before === operands.length)) return others
+  throw new UsageError(`pass the prefix as the first argument, without --prefix`)
+}
+
+function assertKnownOptions(args: readonly string[], { command, options }: Place): void {
+  const flags = partsOf(args, options).flatMap(({ flag }) => flag ?? [])
+  if (flags.some((flag) => ASKS_FOR_HELP.test(flag))) return
+  const unknown = flags.find((flag) => !options.some(({ long, short }) => long === flag || short === flag))
+  if (unknown === undefined) return
+  const known = options.flatMap(({ long, hidden }) => (hidden ? [] : (long ?? [])))
+  const similar =
+    OPTION_HINTS.get(unknown)?.find((flag) => known.includes(flag)) ??
+    nearest(unknown, known) ??
+    known.find((flag) => unknown.length > 3 && flag.startsWith(unknown))
+  const instead = command.name() === 'get' ? OPTION_COMMANDS.get(unknown) : undefined
+  if (instead) throw new UsageError(`unknown option ${unknown}; use \`balsa ${instead}\``)
+  if (similar) throw new UsageError(`unknown option ${unknown}; did you mean ${similar}?`)
+  throw new CommanderError(1, 'commander.unknownOption', `unknown option ${unknown}`)
 }
 
 /**
@@ -145,21 +232,18 @@ function helpOn(args: readonly string[], program: Command): string[] {
   for (const [at, name] of names.entries()) {
     const next = commandOf(command, name)
     if (next === undefined) {
-      if (command === program) assertNoOtherName(name, program)
       // If the command takes operands, it would take the name for one and run.
       const isUnknown = command.commands.length > 0 && command.registeredArguments.length === 0
       return isUnknown ? names.slice(0, at + 1) : [...names.slice(0, at), '--help']
     }
     command = next
-    names[at] = next.name()
   }
   return [...names, '--help']
 }
 
-function assertNoOtherName(name: string, program: Command): void {
-  const meant = Object.hasOwn(OTHER_NAMES, name) ? OTHER_NAMES[name]! : undefined
-  if (meant === undefined || commandOf(program, meant.split(' ')[0]!) === undefined) return
-  throw new UsageError(`unknown command '${name}': use \`balsa ${meant}\``)
+function assertNoHint(args: readonly string[], program: Command): void {
+  const hint = lookUp(COMMAND_HINTS, namesIn(args, program))
+  if (hint) throw new UsageError(`unknown command '${hint.name}': ${hint.value}`)
 }
 
 function notText(word: string): UsageError {

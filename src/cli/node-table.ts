@@ -1,5 +1,6 @@
 import type { ClusterStatus, NodeStatus } from '../client/status.ts'
 import { conditionOf, problemsOf } from '../overview.ts'
+import { withoutErrno } from './plain-errors.ts'
 import type { Cell } from './terminal.ts'
 
 /** A column of a table, with a cell for each node. */
@@ -34,5 +35,5 @@ export function healthCell(node: NodeStatus): Cell {
 
 /** A line for each problem of the cluster. */
 export function problemLines(status: ClusterStatus): string[] {
-  return problemsOf(status).map(({ node, message }) => (node ? `${node}: ${message}` : message))
+  return problemsOf(status).map(({ node, message }) => withoutErrno(node ? `${node}: ${message}` : message))
 }

@@ -37,6 +37,13 @@ export function durationOption(flags: string, description: string, longestDays =
   )
 }
 
+/** A hidden copy of an option under its name in earlier releases. Both set the same value. */
+export function formerName(option: Option, flags: string): Option {
+  const { long } = new Option(flags)
+  const attributeName = () => option.attributeName()
+  return Object.assign(new Option(flags), option, { flags, long, attributeName }).hideHelp()
+}
+
 /** Reads a duration with its unit, such as `500ms`, `5s` or `12h`, into milliseconds. Throws a SettingProblem. */
 function parseDuration(text: string, longestDays = 1, leastMs = 1): number {
   const value = durationMs(text)

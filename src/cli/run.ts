@@ -2,6 +2,7 @@ import { Command, CommanderError, Help } from 'commander'
 import { formatBuild } from './build.ts'
 import { commandIn, readCommandLine } from './command-line.ts'
 import { write, type CliContext, type Invocation } from './context.ts'
+import { examplesOf } from './examples.ts'
 import { ExitCode, explain, formatFailure } from './failure.ts'
 import { addGlobalOptions } from './global-options.ts'
 
@@ -81,6 +82,7 @@ export function newProgram({ stdout, stderr, version, buildCommit }: CliContext)
     .configureHelp({ showGlobalOptions: true, subcommandTerm, subcommandDescription })
     .showSuggestionAfterError()
     .addHelpText('after', EXAMPLES)
+    .addHelpText('afterAll', ({ command }) => examplesOf(command))
     .exitOverride()
     .configureOutput({
       writeOut: (text) => void stdout.write(text),

@@ -78,6 +78,24 @@ export async function printMiss(call: Call, words: string): Promise<void> {
   if (!call.options.json) await write(stderr, `balsa: ${escapeField(words, stderr)}\n`)
 }
 
+/** Mentions `--prefix` if a missing key is a prefix of other keys. A failed lookup only omits the hint. */
+export async function suggestPrefix(
+  call: Call,
+  prefix: Uint8Array,
+  verb: string,
+  revision: number,
+): Promise<void> {
+  const { json, consistency, timeoutMs } = call.options
+  if (json) return
+  const options = { consistency, revision, limit: 1, keysOnly: true, timeoutMs: Math.min(timeoutMs, 1000) }
+  try {
+    const { done } = await call.client.scan({ prefix }, options)[Symbol.asyncIterator]().next()
+    if (!done) await printMiss(call, `other keys start with this prefix; add --prefix to ${verb} all of them`)
+  } catch (error) {
+    if (!(error instanceof BalsaError)) throw error
+  }
+}
+
 /**
  * The first check comes this long after the start of the call, the second this long after the first, in milliseconds.
  */

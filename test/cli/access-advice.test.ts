@@ -8,7 +8,7 @@ import { balsa } from './support/balsa.ts'
 
 /** Runs a command that fails. Returns the line below the error. */
 async function adviceOf(endpoint: string, ...args: string[]): Promise<string> {
-  const { exitCode, errors } = await balsa('--endpoints', endpoint, '--time-out', '1m', ...args)
+  const { exitCode, errors } = await balsa('--endpoints', endpoint, '--timeout', '1m', ...args)
   assert.notEqual(exitCode, 0)
   return errors.trimEnd().split('\n').at(-1)!
 }
@@ -40,7 +40,7 @@ describe('the advice for somebody who is kept out', () => {
     await using node = await startLiveNode()
     const at = node.clientAddress
     for (const line of ['user add root pw', 'user grant root root', 'auth enable'])
-      assert.equal((await balsa('--endpoints', at, '--time-out', '1m', ...line.split(' '))).exitCode, 0)
+      assert.equal((await balsa('--endpoints', at, '--timeout', '1m', ...line.split(' '))).exitCode, 0)
     assert.match(await adviceOf(at, 'get', 'k'), /^Say it with BALSA_USER/)
     assert.match(await adviceOf(at, 'get', 'k', '--user', 'root:no'), /^Correct --user/)
     assert.match(await adviceOf(at, 'get', 'k', '--token', 'a.1.b'), /^Get one with `balsa user token/)

@@ -224,7 +224,7 @@ describe('a restore from an archive', () => {
     const { location } = await archiveOf([2], [counting(3, 4)])
     const flags = ['--members', 'n1,n2', '--cluster-name', 'new']
     const { errors } = await balsa('restore', location, '--node', 'n1', '--data', temporaryFolder(), ...flags)
-    flags.push('--moment', /--moment (\S+)/.exec(errors)![1]!)
+    flags.push('--restore-point', /--restore-point (\S+)/.exec(errors)![1]!)
     const first = await restored(location, ...flags)
     await archiveOf([4], [counting(5)], location)
     assert.deepEqual(await restored(location, ...flags, '--node', 'n2'), first)
@@ -256,8 +256,7 @@ describe('balsa archive log and get', () => {
     await using node = await startLiveNode()
     await allFeatures([node])
     await using client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 30_000 })
-    const run = (...args: string[]) =>
-      succeed(...args, '--endpoints', node.clientAddress, '--time-out', '30s')
+    const run = (...args: string[]) => succeed(...args, '--endpoints', node.clientAddress, '--timeout', '30s')
     await run('archive', 'start', place, '--archive-lag', '100ms')
     await until('the base', async () => Boolean((await client.status()).nodes[0]!.archive?.baseAtMs))
     // Too large for one page of entries.

@@ -289,7 +289,7 @@ describe('asking nodes for a backup', () => {
       },
     })
     assert.equal(await world.run('backup', join(dir, 'a')), 3)
-    assert.equal(await world.run('backup', join(dir, 'a'), '--time-out', '2s'), 3)
+    assert.equal(await world.run('backup', join(dir, 'a'), '--timeout', '2s'), 3)
     assert.deepEqual(given, [undefined, 2000])
     assert.deepEqual(await readdir(dir), [])
   })

@@ -225,7 +225,7 @@ describe('a restored cluster', () => {
         startMember({ id, dir: join(dir, clusterName, id), peers, clusterName })
       const nodes = await Promise.all([place('n1', majority), place('n2', majority), place('n3', stranger)])
       const endpoints = nodes.map(({ clientAddress }) => clientAddress)
-      const at = (node: number) => ['--endpoints', endpoints[node]!, '--time-out', '20s']
+      const at = (node: number) => ['--endpoints', endpoints[node]!, '--timeout', '20s']
       try {
         assert.equal((await balsa('put', 'b', majority, ...at(0))).exitCode, 0)
         const alone = await callUnary(endpoints[2]!, 'Get', { key: Buffer.from('b') })

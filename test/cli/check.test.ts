@@ -138,7 +138,7 @@ describe('balsa check', () => {
     const good = await history('2')
     const cases: readonly (readonly [RegExp, readonly string[]])[] = [
       [/missing required argument/, []],
-      [/ENOENT/, [join(folder, 'nowhere')]],
+      [/no such file or directory/, [join(folder, 'nowhere')]],
       [/line 1: it is not JSON/, [await write('bad', 'x')]],
       [/line 1 has \\ud83d, half of a/, [await write('half', '{"process":1,"type":"ok","value":"\\ud83d"}')]],
       [/there is nothing to check/, [await write('empty', '')]],
@@ -148,7 +148,7 @@ describe('balsa check', () => {
       ],
       [/no model supports/, [await write('odd', '{"process":1,"type":"invoke","op":"fly"}')]],
       [/the model register has no operation "put"/, [good, '--model', 'register']],
-      [/ENOENT/, [good, '--html', join(folder, 'no', 'page.html')]],
+      [/no such file or directory/, [good, '--html', join(folder, 'no', 'page.html')]],
       [/whole number/, [good, '--max-steps', '0']],
       [/Allowed choices/, [good, '--model', 'queue']],
     ]

@@ -30,7 +30,7 @@ describe('a command line', () => {
 
   const wrong: [string, string[], RegExp][] = [
     ['an unknown command in help', ['help', 'gte'], /unknown command 'gte'[^]*get/],
-    ['an unknown part of a command in help', ['help', 'cluster', 'stop'], /unknown command 'stop'/],
+    ['an unknown part of a command in help', ['help', 'cluster', 'halt'], /unknown command 'halt'/],
     ['a list of keys', ['keys', 'a'], /unknown command 'keys': use `balsa ls`/],
     ['the name that another store has for it', ['set', 'a', '1'], /'set': use `balsa put`/],
     ['bytes that are no text', ['put', 'a\uFFFD', '1'], /not UTF-8.*--hex/],
@@ -39,7 +39,7 @@ describe('a command line', () => {
     ['a value that begins as -V', ['put', 'a', '-Value'], /-Value can be/],
     ['a key that asks for help', ['put', '--help', '1'], /--help can be/],
     ['a value that is an option', ['put', 'a', '--json', 'b', '--json'], /--json can be/],
-    ['a value that takes the next key', ['put', 'a', '--time-out', '5s', '1'], /--time-out can be/],
+    ['a value that takes the next key', ['put', 'a', '--timeout', '5s', '1'], /--timeout can be/],
     ['a key that asks for help after another', ['get', 'a', '-h'], /-h can be/],
     ['a new value that is a condition', ['cas', 'a', '1', '--absent'], /--absent can be/],
     ['an old value that is an option', ['cas', 'a', '--json', '1'], /--json can be/],
@@ -62,7 +62,7 @@ describe('a command line', () => {
 
   it('shows the help of a command where options stand before it, as in the shell', async () => {
     const world = fakeWorld()
-    assert.equal(await world.run('--time-out', '5s', 'help', 'del'), 0)
+    assert.equal(await world.run('--timeout', '5s', 'help', 'del'), 0)
     assert.match(world.stdout.text, /Usage: balsa delete/)
   })
 
@@ -74,7 +74,7 @@ describe('a command line', () => {
 
   it('takes a value that begins with a dash and can be no option', async () => {
     const world = fakeWorld(putting)
-    assert.equal(await world.run('put', '--json', 'a', '-5', 'b', '-----BEGIN KEY', '--time-out', '1s'), 0)
+    assert.equal(await world.run('put', '--json', 'a', '-5', 'b', '-----BEGIN KEY', '--timeout', '1s'), 0)
     assert.deepEqual(world.calls, [
       [
         'putMany',

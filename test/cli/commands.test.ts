@@ -169,8 +169,8 @@ describe('balsa put', () => {
     ['hexadecimal that is none', ['put', '--hex', '6', '61'], /"6" is not hex.*68656c6c6f/],
     ['base64 that is none', ['put', '--base64', 'YQ==', 'a$'], /"a\$" is not base64/],
     ['two notations', ['put', '--base64', '--hex', 'YQ==', 'YQ=='], /cannot be used with/],
-    ['an unknown option', ['put', '--jsn', 'a', 'b'], /unknown option '--jsn'[^]*--json/],
-    ['a time-out without a unit', ['put', 'a', 'b', '--time-out', '5'], /--time-out.*500ms, 5s, 1m/],
+    ['an unknown option', ['put', '--jsn', 'a', 'b'], /unknown option --jsn; did you mean --json/],
+    ['a time-out without a unit', ['put', 'a', 'b', '--timeout', '5'], /--timeout.*500ms, 5s, 1m/],
     ['a consistency that is none', ['get', 'a', '--consistency', 'maybe'], /linearizable, stale, lease/],
     ['an endpoint without a port', ['get', 'a', '--endpoints', 'localhost'], /"localhost" is not host:port/],
     ['an unknown command', ['gte', 'a'], /unknown command 'gte'[^]*get/],
@@ -222,7 +222,7 @@ describe('balsa cas', () => {
     [['cas', '--if-revision', '12', 'k', 'new'], { modRevision: 12 }],
     [['cas', 'k', '--absent', 'new'], { absent: true }],
     [['cas', 'k', '--absent', '--', 'new'], { absent: true }],
-    [['cas', 'k', '--if-revision=12', 'new', '--time-out', '5s'], { modRevision: 12 }],
+    [['cas', 'k', '--if-revision=12', 'new', '--timeout', '5s'], { modRevision: 12 }],
     [['cas', '--', 'k', 'old', 'new'], { value: 'old' }],
   ]
   for (const [args, condition] of forms) {
@@ -281,7 +281,7 @@ describe('balsa cas', () => {
 })
 
 describe('global options', () => {
-  const given = ['--endpoints', 'a:1,b:2', '--time-out', '250ms', '--consistency', 'stale', '--json']
+  const given = ['--endpoints', 'a:1,b:2', '--timeout', '250ms', '--consistency', 'stale', '--json']
   for (const [where, args] of [
     ['before', [...given, 'get', 'k']],
     ['after', ['get', 'k', ...given]],
@@ -316,7 +316,7 @@ describe('global options', () => {
 describe('errors', () => {
   const cases: [Error, number, string, boolean, RegExp][] = [
     [new UnavailableError('no node answers'), 3, 'UNAVAILABLE', false, /no node answers\n.*--endpoints/],
-    [new TimeoutError('5 s are over'), 3, 'TIMEOUT', false, /5 s are over\n.*--time-out/],
+    [new TimeoutError('5 s are over'), 3, 'TIMEOUT', false, /5 s are over\n.*--timeout/],
     [new OutcomeUnknownError('cut off'), 3, 'OUTCOME_UNKNOWN', true, /cut off\n.*may have happened/],
     [new ResourceExhaustedError('full'), 3, 'RESOURCE_EXHAUSTED', false, /full\n.*later/],
     [new InvalidArgumentError('key too long'), 2, 'INVALID_ARGUMENT', false, /^balsa: key too long\n$/],
@@ -365,7 +365,7 @@ describe('help', () => {
     }
     const get = fakeWorld()
     assert.equal(await get.run('get', '--help'), 0)
-    assert.match(get.stdout.text, /--raw[^]*--time-out/)
+    assert.match(get.stdout.text, /--raw[^]*--timeout/)
   })
 
   it('lists the options and subcommands of every command in 80 columns', async () => {

@@ -31,7 +31,7 @@ describe('balsa completion', () => {
   after(() => cluster[Symbol.asyncDispose]())
 
   async function complete(typed: string, shell = 'fish'): Promise<string[] | 'files'> {
-    const line = `balsa --endpoints ${cluster.addresses.join()} --time-out 30s ${typed}`
+    const line = `balsa --endpoints ${cluster.addresses.join()} --timeout 30s ${typed}`
     const { text, errors, exitCode } = await balsa('completion', shell, `--line=${line}`)
     assert.deepEqual([exitCode, errors], [0, ''])
     const [kind, ...lines] = text.split('\n').slice(0, -1)
@@ -57,7 +57,7 @@ describe('balsa completion', () => {
     ['put --ttl 5s a 1 ap', ['app/']],
     ['put a ap', []],
     ['get --hex a', []],
-    ['get --time-out soon a', []],
+    ['get --timeout soon a', []],
   ]
   for (const [typed, expected] of cases)
     it(`completes "${typed}"`, async () => assert.deepEqual(await complete(typed), expected))
@@ -119,7 +119,7 @@ describe('balsa completion', () => {
         ...splitWords(line),
         '--endpoints',
         cluster.addresses.join(),
-        '--time-out',
+        '--timeout',
         '30s',
       )
       assert.equal(exitCode, 0, errors)

@@ -72,7 +72,7 @@ describe('the command line on a real node', () => {
       }
       const node = serve()
       const found = await node.waitFor(/"clientAddress":"(127\.0\.0\.1:\d+)"[^\n]*the node is up/)
-      const at = ['--endpoints', found[1]!, '--time-out', '20s']
+      const at = ['--endpoints', found[1]!, '--timeout', '20s']
 
       assert.equal((await balsa(['put', 'greeting', 'hello', 'empty', '', ...at])).text, 'OK (revision 2)\n')
       assert.equal((await balsa(['get', 'greeting', 'empty', ...at])).text, 'greeting\thello\nempty\t\n')
@@ -100,13 +100,13 @@ describe('the command line on a real node', () => {
       assert.match(status.text, /│ \* .*n1 .*leader .*serving/)
       assert.equal(await node.stop(), 0)
 
-      const away = await balsa(['get', 'bytes', '--endpoints', found[1]!, '--time-out', '200ms', '--json'])
+      const away = await balsa(['get', 'bytes', '--endpoints', found[1]!, '--timeout', '200ms', '--json'])
       assert.equal(away.exitCode, 3)
       assert.equal((JSON.parse(away.errors) as { error: { code: string } }).error.code, 'UNAVAILABLE')
 
       const again = serve()
       const [, address] = await again.waitFor(/"clientAddress":"(127\.0\.0\.1:\d+)"[^\n]*the node is up/)
-      const kept = await balsa(['get', 'bytes', 'fresh', '--endpoints', address!, '--time-out', '20s'])
+      const kept = await balsa(['get', 'bytes', 'fresh', '--endpoints', address!, '--timeout', '20s'])
       assert.equal(kept.text, 'bytes\tx\nfresh\tz\n')
     }))
 
@@ -143,7 +143,7 @@ describe('balsa cluster start with real nodes', () => {
           .join(',')
       const cluster = start()
       const [, leader] = await cluster.waitFor(/The cluster is ready: (n\d) leads/)
-      const at = ['--endpoints', endpoints(), '--time-out', '20s']
+      const at = ['--endpoints', endpoints(), '--timeout', '20s']
       assert.equal((await balsa(['put', 'greeting', 'hello', ...at])).exitCode, 0)
 
       const killed = clusterFile(data).find(({ id }) => id === leader)!
@@ -161,7 +161,7 @@ describe('balsa cluster start with real nodes', () => {
 
       const resumed = start()
       await resumed.waitFor(/continues with its existing data[^]*The cluster is ready/)
-      const kept = await balsa(['get', 'greeting', '--endpoints', endpoints(), '--time-out', '20s'])
+      const kept = await balsa(['get', 'greeting', '--endpoints', endpoints(), '--timeout', '20s'])
       assert.equal(kept.text, 'again\n')
       assert.equal(await resumed.stop(), 0)
     }))

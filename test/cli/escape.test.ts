@@ -14,7 +14,7 @@ describe('control characters', () => {
 
   before(async () => {
     cluster = await LiveCluster.start(temporaryFolder(), 1, 'escape')
-    at = ['--endpoints', cluster.addresses.join(), '--time-out', '1m']
+    at = ['--endpoints', cluster.addresses.join(), '--timeout', '1m']
     await cluster.client.putMany([
       [KEY, TEXT],
       [`b/${TEXT}`, 'taken'],

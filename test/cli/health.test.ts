@@ -43,7 +43,7 @@ describe('balsa health', () => {
       '--json',
       '--endpoints',
       `${endpoint},127.0.0.1:1`,
-      '--time-out',
+      '--timeout',
       '2s',
     )
     assert.equal(code, 3)

@@ -17,7 +17,7 @@ describe('leases on the command line', () => {
   let cluster: LiveCluster
   let id: string
   const run = (...args: string[]) =>
-    balsa('--endpoints', cluster.addresses.join(), '--time-out', '1m', ...args)
+    balsa('--endpoints', cluster.addresses.join(), '--timeout', '1m', ...args)
 
   before(async () => {
     cluster = await LiveCluster.start(temporaryFolder(), 1, 'lease')

@@ -134,7 +134,7 @@ describe('balsa lock and balsa elect', () => {
 
   it('kill what does not end in time if the cluster cannot be reached', async () => {
     const lonely = await LiveCluster.start(join(dir, 'lonely'), 1, 'lonely')
-    const times = ['--ttl', '1s', '--time-out', '200ms']
+    const times = ['--ttl', '1s', '--timeout', '200ms']
     const script = `trap '' TERM; echo >ready; while :; do sleep 0.01; done`
     const there = ['--endpoints', lonely.addresses.join()]
     const running = balsa('lock', 'job', ...there, ...times, ...inShell(script))

@@ -22,7 +22,7 @@ async function balsa({ clientAddress }: { clientAddress: string }, line: string,
       return Promise.resolve(Object.assign(client, { status: () => status({ timeoutMs: 30_000 }) }))
     },
   })
-  const code = await world.run('--endpoints', clientAddress, '--time-out', '30s', ...line.split(' '))
+  const code = await world.run('--endpoints', clientAddress, '--timeout', '30s', ...line.split(' '))
   return `${code} ${world.stdout.text}${world.stderr.text}`
 }
 

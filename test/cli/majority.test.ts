@@ -50,7 +50,7 @@ describe('a command that cannot reach a majority', () => {
     const codes = await Promise.all([
       get.run('get', 'k'),
       put.run('put', 'k', 'v', '--json'),
-      patient.run('get', 'k', '--time-out', '2s'),
+      patient.run('get', 'k', '--timeout', '2s'),
       electing.run('get', 'k'),
       misled.run('get', 'k'),
     ])

@@ -10,7 +10,7 @@ import { fakeWorld } from './support/fake-context.ts'
 describe('ranges on the command line', () => {
   it('may be so large that their deletion takes longer than other calls, unless the user says how long', async () => {
     const waits: unknown[] = []
-    for (const more of [[], ['--time-out', '1s']]) {
+    for (const more of [[], ['--timeout', '1s']]) {
       const world = fakeWorld({
         methods: { deleteRange: () => Promise.resolve({ deleted: 1, revision: 2 }) },
       })

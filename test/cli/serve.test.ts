@@ -206,7 +206,7 @@ describe('balsa serve', () => {
     assert.match(spoilt.stderr.text, /name of the configuration file has an invisible carriage return/)
     const missing = fakeWorld()
     assert.equal(await missing.run('serve', '--config', join(dir, 'none.json')), 2)
-    assert.match(missing.stderr.text, /cannot be read: ENOENT.*Check --config/)
+    assert.match(missing.stderr.text, /cannot be read: no such file or directory.*Check --config/)
   })
 
   it('logs the warnings of its configuration', async () => {

@@ -95,7 +95,7 @@ describe('balsa shell', () => {
   it('hands its own options to every line, which may say otherwise', async () => {
     const stdin = 'get a\nget a --consistency linearizable\n'
     const world = fakeWorld({ methods: store(), stdin })
-    await world.run('shell', '--json', '--time-out', '2s', '--consistency', 'stale', '--endpoints', 'h:1')
+    await world.run('shell', '--json', '--timeout', '2s', '--consistency', 'stale', '--endpoints', 'h:1')
     assert.deepEqual(
       world.calls.map((call) => call[2]),
       [
@@ -139,7 +139,7 @@ describe('balsa shell with a cluster', () => {
     revision = (await cluster.client.put('my city', 'London')).revision
   })
   after(() => cluster[Symbol.asyncDispose]())
-  const shell = () => ['shell', '--endpoints', cluster.addresses.join(), '--time-out', '30s']
+  const shell = () => ['shell', '--endpoints', cluster.addresses.join(), '--timeout', '30s']
 
   it('takes the commands that manage it, also those with connections of their own', async () => {
     const file = join(temporaryFolder(), 'backup')

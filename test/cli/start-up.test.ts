@@ -26,7 +26,7 @@ describe('the start of put and get', () => {
     for (const path of needed)
       cpSync(join(ROOT, path), join(place, path), { recursive: true, dereference: true })
     await using cluster = await LiveCluster.start(temporaryFolder(), 1, 'start-up')
-    const start = [join(place, 'dist/cli/main.js'), '--endpoints', cluster.addresses.join(), '--time-out=30s']
+    const start = [join(place, 'dist/cli/main.js'), '--endpoints', cluster.addresses.join(), '--timeout=30s']
     const balsa = (...args: string[]) => promisify(execFile)(process.execPath, [...start, ...args])
     await balsa('--json', 'put', 'city', 'London')
     assert.equal((await balsa('get', 'city')).stdout, 'London\n')
@@ -45,7 +45,7 @@ describe('the start of put and get', () => {
     const args = ['dist/cli/main.js', '--endpoint', 'somewhere:1', 'get', 'city']
     await assert.rejects(promisify(execFile)(process.execPath, args, { cwd: ROOT }), {
       code: 2,
-      stderr: /unknown option '--endpoint'/,
+      stderr: /unknown option --endpoint; did you mean --endpoints/,
     })
   })
 

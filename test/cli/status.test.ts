@@ -176,11 +176,11 @@ describe('balsa status', () => {
     assert.match(world.stdout.text, /0 of 1 nodes answer/)
   })
 
-  it('waits no longer for a silent node than two seconds, or than --time-out where that is less', async () => {
+  it('waits no longer for a silent node than two seconds, or than --timeout where that is less', async () => {
     const patient = fakeWorld(told(led))
-    await patient.run('status', '--time-out', '1m')
+    await patient.run('status', '--timeout', '1m')
     const hasty = fakeWorld(told(led))
-    await hasty.run('status', '--time-out', '300ms')
+    await hasty.run('status', '--timeout', '300ms')
     assert.deepEqual([patient.calls[0]![1], hasty.calls[0]![1]], [{ timeoutMs: 2000 }, { timeoutMs: 300 }])
   })
 

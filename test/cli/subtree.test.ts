@@ -155,7 +155,7 @@ describe('copy and move', () => {
 
   it('give up if a small subtree never stands still', async () => {
     await putAll({ 'a/1': 'one' })
-    const busy = await balsa('move a/ b/ --time-out 100ms', () => client.put('a/1', 'new'))
+    const busy = await balsa('move a/ b/ --timeout 100ms', () => client.put('a/1', 'new'))
     assert.equal(busy.exitCode, 3)
     assert.match(busy.errors, /others change the keys from a\/1 on faster than .*\nNothing was changed/)
     assert.deepEqual(await stored(), { 'a/1': 'new' })

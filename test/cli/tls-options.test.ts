@@ -32,7 +32,10 @@ describe('the options for certificates', () => {
     assert.deepEqual(await connected(mixed), expected)
     const missing = fakeWorld()
     assert.equal(await missing.run('get', 'k', '--tls-ca', 'none.pem'), 2)
-    assert.match(missing.stderr.text, /^balsa: --tls-ca .*none\.pem cannot be read: ENOENT/)
+    assert.match(
+      missing.stderr.text,
+      /^balsa: --tls-ca .*none\.pem cannot be read: no such file or directory/,
+    )
     const wrong = fakeWorld()
     assert.equal(await wrong.run('health', '--tls-ca', fileURLToPath(import.meta.url)), 2)
     assert.match(wrong.stderr.text, /^balsa: --tls-ca .*tls-options\.test\.ts cannot be used: it has no line/)

@@ -8,7 +8,7 @@ describe('commands with unusual input', () => {
   let node: LiveNode
   let client: BalsaClient
   const runIn = (world: ReturnType<typeof realWorld>, ...args: string[]) =>
-    balsaIn(world, '--endpoints', node.clientAddress, '--time-out', '1m30s', ...args)
+    balsaIn(world, '--endpoints', node.clientAddress, '--timeout', '1m30s', ...args)
   const run = (...args: string[]) => runIn(realWorld(), ...args)
 
   before(async () => {

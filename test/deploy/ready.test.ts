@@ -56,7 +56,7 @@ describe("the image's health check", () => {
   it('leaves it to the program if the port has TLS', async () => {
     const [tlsCert, tlsKey] = ['cert.pem', 'key.pem'].map((name) => join(TLS, name))
     await using secure = await startLiveNode({ tlsCert: tlsCert!, tlsKey: tlsKey! })
-    const asked = `health --endpoints ${secure.clientAddress} --time-out 2s\n`
+    const asked = `health --endpoints ${secure.clientAddress} --timeout 2s\n`
     assert.deepEqual(await check(secure.clientAddress), [3, asked])
   })
 
@@ -69,7 +69,7 @@ describe("the image's health check", () => {
     server.listen(0, '127.0.0.1')
     await once(server, 'listening')
     const address = `127.0.0.1:${(server.address() as AddressInfo).port}`
-    assert.deepEqual(await check(address), [3, `health --endpoints ${address} --time-out 2s\n`])
+    assert.deepEqual(await check(address), [3, `health --endpoints ${address} --timeout 2s\n`])
     server.close()
   })
 })

@@ -54,7 +54,7 @@ export function addBackup(program: Command, invocation: Invocation): void {
     .addOption(allowIncompleteOption())
   command.addHelpText(
     'after',
-    '\nHere --time-out limits how long a node may send nothing (default: 30s). The backup as a whole has no time limit.',
+    '\nHere --timeout limits how long a node may send nothing (default: 30s). The backup as a whole has no time limit.',
   )
   command.action(async (file: string, flags: BackupFlags) => {
     await backUp(file, flags, command, invocation)

@@ -1,10 +1,10 @@
 import type { Command } from 'commander'
 import type { Invocation } from '../context.ts'
-import { TextArgument } from '../command-line.ts'
+import { PrefixOption, TextArgument } from '../command-line.ts'
 import { ExitCode, UsageError } from '../failure.ts'
 import { callOptions } from '../global-options.ts'
 import { addNotationOptions, decode, display, type NotationFlags, notationOf } from '../values.ts'
-import { printMiss, printResult, withClient } from '../with-client.ts'
+import { printMiss, printResult, suggestPrefix, withClient } from '../with-client.ts'
 
 /**
  * A range may have millions of keys, which takes longer than other calls. If no majority can be reached, it ends early
@@ -23,11 +23,11 @@ export function addDelete(program: Command, invocation: Invocation): void {
     .command('delete')
     .description('delete a key; exits with 1 if it is missing')
     .addArgument(new TextArgument('[key]'))
-    .option('--prefix <p>', 'delete all keys with this prefix instead, at once')
+    .addOption(new PrefixOption('--prefix <p>', 'delete all keys with this prefix instead, at once'))
     .option('--all', 'delete all keys of the store, at once')
     .addHelpText(
       'after',
-      '\nWith --prefix or --all, the default of --time-out is 2m: deleting many keys takes a while.',
+      '\nWith --prefix or --all, the default of --timeout is 2m: deleting many keys takes a while.',
     )
   addNotationOptions(command).action(async (word: string | undefined, given: DeleteOptions) => {
     const notation = notationOf(given)
@@ -56,6 +56,7 @@ export function addDelete(program: Command, invocation: Invocation): void {
         await printResult(call, { deleted, revision }, `deleted (revision ${revision})`)
       } else {
         await printMiss(call, `there is no key ${display(key, notation)}`)
+        await suggestPrefix(call, key, 'delete', revision)
       }
       return deleted ? ExitCode.Ok : ExitCode.NotFound
     })

@@ -6,6 +6,7 @@ import { BalsaError } from '../../errors.ts'
 import type { Invocation } from '../context.ts'
 import { ExitCode, UsageError } from '../failure.ts'
 import type { GlobalOptions } from '../global-options.ts'
+import { withoutErrno } from '../plain-errors.ts'
 import { printResult, withClient } from '../with-client.ts'
 
 type NodeLevel = { readonly id: string; readonly endpoint: string } & (
@@ -63,7 +64,7 @@ async function ask(node: NodeStatus, level: string | undefined, options: GlobalO
 
 function inWords(node: NodeLevel): string {
   const name = node.id || node.endpoint
-  if ('error' in node) return `${name} failed (${node.error})`
+  if ('error' in node) return `${name} failed (${withoutErrno(node.error)})`
   return node.level === node.previous
     ? `${name} ${node.level}`
     : `${name} ${node.level} (was ${node.previous})`

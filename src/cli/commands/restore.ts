@@ -36,7 +36,7 @@ import { DEFAULT_BASE_PORT, DEFAULT_NODES, layoutCluster } from '../cluster/layo
 import { quote } from '../shell-words.ts'
 import { write, type CliContext, type Invocation } from '../context.ts'
 import { decompressed } from '../decompression.ts'
-import { parseDirectory, parseRevision, wholeNumber } from '../option-values.ts'
+import { formerName, parseDirectory, parseRevision, wholeNumber } from '../option-values.ts'
 import { describeSnapshot, recognize } from '../etcd-snapshot-file.ts'
 import { UsageError } from '../failure.ts'
 import { resolveLink } from '../files.ts'
@@ -54,7 +54,7 @@ import { countsAsData, makePrivateDirectory } from '../../storage/private-direct
 import { syncDirectory, syncFile } from '../../storage/sync.ts'
 
 interface RestoreFlags extends MomentFlags, IncompleteFlag {
-  readonly moment?: string
+  readonly restorePoint?: string
   readonly dir?: string
   readonly nodes?: number
   readonly node?: string
@@ -151,12 +151,11 @@ export function addRestore(program: Command, invocation: Invocation): void {
       'for a snapshot of etcd: the password of root, the same for all nodes; "-" reads it from standard input',
     )
     .addOption(allowIncompleteOption())
-  addMomentOptions(command).addOption(
-    new Option(
-      '--moment <id>',
-      'the same moment of an archive on each machine; --node tells its id',
-    ).conflicts(['at', 'revision', 'base']),
-  )
+  const point = new Option(
+    '--restore-point <id>',
+    'the same moment of an archive on each machine; --node tells its id',
+  ).conflicts(['at', 'revision', 'base'])
+  addMomentOptions(command).addOption(point).addOption(formerName(point, '--moment <id>'))
   command.addHelpText('after', '\nAn archive is restored to its newest moment unless you choose another.')
   command.action(async (file: string, flags: RestoreFlags) => await restore(file, flags, command, invocation))
 }
@@ -197,7 +196,10 @@ async function restore(
     }
     if (isArchive(file)) return restoreFrom(await fromArchive(file, flags, context, signal))
     const opened = await openBackupFile(file, context, signal)
-    const flag = (['at', 'revision', 'base', 'moment'] as const).find((flag) => flags[flag] !== undefined)
+    const flag =
+      flags.restorePoint === undefined
+        ? (['at', 'revision', 'base'] as const).find((flag) => flags[flag] !== undefined)
+        : 'restore-point'
     if (flag !== undefined)
       throw new UsageError(`--${flag} needs an archive: ${opened.name} is a backup, which holds one moment`)
     await using source = await recognize(await decompressed(opened, signal))
@@ -305,13 +307,15 @@ async function fromArchive(
   const { materialOf } = await import('../../archive/reader/rebuilding.ts')
   const timeline = await openTimeline(place, context, signal)
   const moment =
-    flags.moment === undefined ? await chooseMoment(timeline, flags) : momentOf(flags.moment, timeline)
+    flags.restorePoint === undefined
+      ? await chooseMoment(timeline, flags)
+      : momentOf(flags.restorePoint, timeline)
   const words = momentWords(timeline, moment, flags)
   // Clocks and zones differ, and the archive may grow from one machine to the next. Members that begin differently never agree.
-  if (flags.node !== undefined && flags.members?.length !== 1 && flags.moment === undefined) {
+  if (flags.node !== undefined && flags.members?.length !== 1 && flags.restorePoint === undefined) {
     throw new UsageError(
       `all members must be restored to exactly the same moment. For ${words}, ` +
-        `give this on each machine, without --at or --revision: --moment ${idOf(moment)}`,
+        `give this on each machine, without --at or --revision: --restore-point ${idOf(moment)}`,
     )
   }
   return {
@@ -343,13 +347,13 @@ function momentOf(id: string, { catalog, archive, end }: Timeline): Moment {
     /^(\d+)-(\d+)-(\d{13})(?:-(\d+))?$/.exec(id)?.map(Number) ?? []
   const base = catalog.bases.findLast((base) => base.timeMs === baseMs && base.revision <= revision)
   if (base === undefined)
-    throw new UsageError(`${archive.location} has no moment ${id}. Leave out --moment to be told one`)
+    throw new UsageError(`${archive.location} has no moment ${id}. Leave out --restore-point to be told one`)
   const reached = later || revision
   // Writes alone do not get this far.
   if (end.revision - reached > 2 ** 39) {
     throw new UsageError(
       `the moment ${id} does not account for a promotion, so revisions could go back. ` +
-        'Leave out --moment to be told another, and restore all members with that',
+        'Leave out --restore-point to be told another, and restore all members with that',
     )
   }
   return { base, revision, untilMs, reached }
@@ -428,7 +432,14 @@ async function planLocal(flags: RestoreFlags, self: readonly string[]): Promise<
 }
 
 /** Plans one node's data directory. The identity is written last, and no node starts without it. */
-async function planNode({ node, data, members, clusterName, nodes, moment }: RestoreFlags): Promise<Plan> {
+async function planNode({
+  node,
+  data,
+  members,
+  clusterName,
+  nodes,
+  restorePoint: moment,
+}: RestoreFlags): Promise<Plan> {
   if (nodes !== undefined)
     throw new UsageError('--nodes is only for --dir; with --node give --members n1,n2,…')
   if (node === undefined || data === undefined || members === undefined || clusterName === undefined) {

@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import type { Rights, RightsChange, RolePermission } from '../../client/rights.ts'
 import type { Range } from '../../client/scan.ts'
+import { PermissionDeniedError } from '../../errors.ts'
 import { type Invocation, write } from '../context.ts'
 import { durationOption } from '../option-values.ts'
 import { ExitCode, UsageError } from '../failure.ts'
@@ -27,10 +28,28 @@ type Way = (typeof WAYS)[number]
 /** `balsa auth`: switches the checks of rights on and off. */
 export function addAuth(program: Command, invocation: Invocation): void {
   const auth = program.command('auth').description('check the rights of users, or stop it')
+  const status = auth.command('status').description('show whether access control is on')
+  status.action(() =>
+    withClient(status, invocation, async (call) => {
+      const enabled = await isAuthEnabled(call)
+      await printResult(call, { enabled }, `access control is ${enabled ? 'on' : 'off'}`)
+      return ExitCode.Ok
+    }),
+  )
   for (const action of ['enable', 'disable'] as const) {
     const what =
       action === 'enable' ? 'from now on, everybody needs a user with rights' : 'nobody is asked any more'
     changing(auth.command(action).description(what), invocation, () => ({ action }))
+  }
+}
+
+/** Only root may read the setting, but a refusal also shows that access control is on. */
+async function isAuthEnabled({ client, options: { timeoutMs, signal } }: Call): Promise<boolean> {
+  try {
+    return (await client.rights({ timeoutMs, signal })).enabled
+  } catch (error) {
+    if (error instanceof PermissionDeniedError) return true
+    throw error
   }
 }
 

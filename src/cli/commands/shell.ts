@@ -224,7 +224,7 @@ class Shell {
 const MOST_LINES = 1000
 
 /** Matches the lines that may have a password or token. They are not saved. */
-const HAS_SECRET = /(?:^|\s)(?:user\s(?:.*\s)?(?:add|password)\s|--(?:user|token)[\s=])/
+const HAS_SECRET = /(?:^|\s)(?:user\s(?:.*\s)?(?:add|password|passwd)\s|--(?:user|token)[\s=])/
 
 /** The path of the shell's history file: in XDG_STATE_HOME if that is set, else in the home directory. */
 export function historyFile(env: Readonly<Record<string, string | undefined>>): string {

@@ -1,6 +1,6 @@
 import { readdir } from 'node:fs/promises'
 import type { Command, Option } from 'commander'
-import { commandIn, commandOf, partsOf } from '../command-line.ts'
+import { commandIn, expandAliases, placeAfter } from '../command-line.ts'
 import type { CliContext } from '../context.ts'
 import { ExitCode } from '../failure.ts'
 import { addCommands, type Commands, newProgram } from '../run.ts'
@@ -40,7 +40,8 @@ export async function candidatesFor(
   // `--prefix=a` is completed like `--prefix a`.
   const [lead = '', flag] = (takesOptions ? /^(--[^=]+)=/.exec(typed) : null) ?? []
   const start = typed.slice(lead.length)
-  const words = [...(isHelp ? before.toSpliced(before.indexOf('help'), 1) : before), ...(flag ? [flag] : [])]
+  const named = expandAliases(isHelp ? before.toSpliced(before.indexOf('help'), 1) : before, program)
+  const words = [...named, ...(flag ? [flag] : [])]
 
   const name = commandIn(words, program)
   const needed = Object.entries(commands).filter(([each]) =>
@@ -52,10 +53,11 @@ export async function candidatesFor(
   let expected: Expected = []
   let subcommands: Candidate[] = []
   if (awaitsValue !== undefined) expected = valuesOf(awaitsValue)
-  else if (takesOptions && typed.startsWith('-')) expected = flagsOf(options)
+  else if (takesOptions && typed.startsWith('-')) expected = flagsOf(options.filter(({ hidden }) => !hidden))
   else {
-    if (operands === 0) subcommands = subcommandsOf(command).filter(({ word }) => word.startsWith(typed))
-    if (!isHelp) expected = operandOf(command, operands)
+    if (operands.length === 0)
+      subcommands = subcommandsOf(command).filter(({ word }) => word.startsWith(typed))
+    if (!isHelp) expected = operandOf(command, operands.length)
   }
 
   // `backup` takes a file or a subcommand.
@@ -79,34 +81,6 @@ export async function filesFor(typed: string): Promise<Candidate[]> {
 
 function matching(candidates: readonly Candidate[], typed: string): Candidate[] {
   return candidates.filter(({ word }) => word.startsWith(typed) && !UNTYPABLE.test(word))
-}
-
-interface Place {
-  /** The innermost command so far. */
-  readonly command: Command
-  /** Its options, and those of the commands around it. */
-  readonly options: readonly Option[]
-  /** The number of operands that it has been given. */
-  readonly operands: number
-  readonly awaitsValue: Option | undefined
-}
-
-function placeAfter(words: readonly string[], program: Command): Place {
-  const options: Option[] = []
-  for (let command = program, depth = 0; ; depth++) {
-    options.push(...command.createHelp().visibleOptions(command))
-    const parts = partsOf(words, options)
-    const operands = parts.flatMap((part) => (part.flag === undefined ? part.words : [])).slice(depth)
-    const inner = commandOf(command, operands[0] ?? '')
-    if (inner === undefined) {
-      const last = parts.at(-1)
-      const awaitsValue = last?.lacksValue
-        ? options.find(({ long, short }) => [long, short].includes(last.flag))
-        : undefined
-      return { command, options, operands: operands.length, awaitsValue }
-    }
-    command = inner
-  }
 }
 
 function subcommandsOf(command: Command): Candidate[] {

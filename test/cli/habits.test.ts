@@ -1,0 +1,173 @@
+import assert from 'node:assert/strict'
+import { after, before, describe, it } from 'node:test'
+import type { Command } from 'commander'
+import { readCommandLine } from '../../src/cli/command-line.ts'
+import { withoutErrno, withoutLibraryNames } from '../../src/cli/plain-errors.ts'
+import { COMMANDS } from '../../src/cli/program.ts'
+import { addCommands, newProgram } from '../../src/cli/run.ts'
+import { splitWords } from '../../src/cli/shell-words.ts'
+import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
+import { balsa, balsaIn } from './support/balsa.ts'
+import { fakeWorld } from './support/fake-context.ts'
+
+function commandsBelow(command: Command): Command[] {
+  return command.commands.flatMap((each) => [each, ...commandsBelow(each)])
+}
+
+function nameOf(command: Command): string {
+  return command.parent ? `${nameOf(command.parent)} ${command.name()}`.trim() : ''
+}
+
+async function load(world = fakeWorld()): Promise<Command> {
+  const program = newProgram(world.context)
+  await addCommands(program, { context: world.context, exitCode: 0 }, COMMANDS)
+  return program
+}
+
+/** Parses a command line without running it. Returns the command's name, its operands and the options that were given. */
+async function parse(line: string): Promise<unknown[]> {
+  const program = await load()
+  let parsed: unknown[] = []
+  for (const command of commandsBelow(program)) {
+    command.action(() => {
+      const given = Object.entries(command.optsWithGlobals()).filter(
+        ([name]) => command.getOptionValueSourceWithGlobals(name) === 'cli',
+      )
+      parsed = [nameOf(command), ...command.args, Object.fromEntries(given)]
+    })
+  }
+  await program.parseAsync(readCommandLine(splitWords(line), program), { from: 'user' })
+  return parsed
+}
+
+describe('help examples', () => {
+  it('exist for every command, and parse', async () => {
+    const world = fakeWorld()
+    for (const command of commandsBelow(await load(world))) {
+      const start = world.stdout.text.length
+      command.outputHelp()
+      const section = world.stdout.text.slice(start).split(/^Examples?:\n/m)[1]
+      assert.ok(section, `${nameOf(command)} has no example`)
+      for (const line of section.trim().split('\n')) {
+        const [name] = await parse(line.replace(/^ *balsa | [<>] \S+$/g, ''))
+        assert.ok(String(name).startsWith(nameOf(command)), line)
+      }
+    }
+  })
+})
+
+describe('command lines from other tools and earlier releases', () => {
+  const accepted: Record<string, unknown[]> = {
+    'get a --time-out 2s': ['get', 'a', { timeout: 2000 }],
+    'restore a --moment 7': ['restore', 'a', { restorePoint: '7' }],
+    'get jobs/ --prefix': ['get', { prefix: 'jobs/' }],
+    'get "" --prefix --limit 5': ['get', { prefix: '', limit: 5 }],
+    'get --prefix --limit 5 jobs/': ['get', { prefix: 'jobs/', limit: 5 }],
+    'del jobs/ --prefix --json': ['delete', { prefix: 'jobs/', json: true }],
+    'delete --prefix -- a': ['delete', { prefix: 'a' }],
+    'delete --prefix --hex': ['delete', { prefix: '--hex' }],
+    'delete -- --prefix': ['delete', '--prefix', {}],
+    'list --prefix jobs/': ['ls', 'jobs/', {}],
+    'count --prefix=jobs/': ['count', 'jobs/', {}],
+    'watch jobs/ --prefix': ['watch', 'jobs/', {}],
+    'export --prefix jobs/ file': ['export', 'jobs/', 'file', {}],
+    'cp a/ b/ --prefix': ['copy', 'a/', 'b/', {}],
+    'archive log jobs/ --prefix': ['archive log', 'jobs/', {}],
+    'import file --prefix app/': ['import', 'file', { prefix: 'app/' }],
+    'txn {}': ['transaction', '{}', {}],
+    'snapshot --json save file': ['backup', 'file', { json: true }],
+    'snapshot status file': ['backup verify', 'file', {}],
+    'member list': ['members', {}],
+    'member remove list': ['members remove', 'list', {}],
+    'endpoint health': ['health', {}],
+    'user list': ['user', {}],
+    'put user list': ['put', 'user', 'list', {}],
+  }
+  for (const [line, expected] of Object.entries(accepted))
+    it(`accepts ${line}`, async () => assert.deepEqual(await parse(line), expected))
+
+  const refused: Record<string, RegExp> = {
+    'get a --endpoint h:1': /^balsa: unknown option --endpoint; did you mean --endpoints\?\n$/,
+    '--endpoint h:1 get a': /did you mean --endpoints\?/,
+    'get a --rev 2': /did you mean --revision\?/,
+    'watch a --rev=2': /did you mean --from-revision\?/,
+    'cluster start --node 3': /did you mean --nodes\?/,
+    'get a --prefix --keys-only': /use `balsa ls`/,
+    'put a -x': /unknown option -x\n.*after "--"/,
+    'cluster stop': /Ctrl-C/,
+    'lease grant 60': /--ttl/,
+    'delete a --prefix b': /exactly one prefix/,
+    'delete --prefix a b': /exactly one prefix/,
+    'delete --prefix=a b': /--prefix/,
+    'delete "" --prefix': /--all/,
+    'delete --prefix': /needs a value/,
+    'delete a --prefix --all': /--all/,
+    'export file --prefix jobs/': /first argument/,
+  }
+  for (const [line, message] of Object.entries(refused)) {
+    it(`refuses ${line}`, async () => {
+      const world = fakeWorld()
+      assert.equal(await world.run(...splitWords(line)), 2)
+      assert.match(world.stderr.text, message)
+      assert.deepEqual(world.connections, [])
+    })
+  }
+
+  it('prints the version', async () => assert.match((await balsaIn(fakeWorld(), 'version')).text, /1\.2\.3/))
+})
+
+describe('with a node', () => {
+  let node: LiveNode
+  const run = (line: string) =>
+    balsa('--endpoints', `http://${node.clientAddress}`, '--timeout', '1m', ...line.split(' '))
+
+  before(async () => {
+    node = await startLiveNode()
+    await allFeatures([node])
+  })
+  after(() => node.stop())
+
+  it('suggests --prefix only for a missing key that other keys start with', async () => {
+    await run('put jobs/1 a')
+    for (const command of ['get', 'delete']) {
+      const { exitCode, text, errors } = await run(`${command} jobs/`)
+      assert.deepEqual([exitCode, text], [1, ''])
+      assert.match(errors, /add --prefix/)
+      assert.doesNotMatch((await run(`${command} other/`)).errors, /--prefix/)
+      assert.equal((await run(`${command} jobs/ --json`)).errors, '')
+    }
+  })
+
+  it('keeps internal names out of errors', async () => {
+    assert.doesNotMatch((await run('put a 1 a 2')).errors, /putMany/)
+    assert.doesNotMatch((await run('user delete nobody')).errors, /changeRights/)
+    assert.equal(
+      (await run('lock l -- ./missing')).errors,
+      'balsa: cannot run ./missing: command not found\n',
+    )
+  })
+
+  it('shows whether access control is on', async () => {
+    assert.equal((await run('auth status')).text, 'access control is off\n')
+    for (const line of ['user add root pw', 'user grant root root', 'user add ada pw', 'auth enable'])
+      await run(line)
+    for (const user of ['root', 'ada'])
+      assert.equal((await run(`auth status --json --user ${user}:pw`)).text, '{"enabled":true}\n')
+  })
+})
+
+describe('error messages', () => {
+  const messages: Record<string, string> = {
+    'deleteRange: too large': 'too large',
+    'putMany "a: putMany" and 2 more: too large': 'put "a: putMany" and 2 more: too large',
+    "ENOENT: no such file or directory, open 'a'": 'a: no such file or directory',
+    "a cannot be read: EACCES: permission denied, open 'a'. Check it":
+      'a cannot be read: permission denied. Check it',
+    './a: EISDIR: illegal operation on a directory, read': './a: is a directory',
+    'h:1: connect ECONNREFUSED 10.0.0.1:1': 'h:1: connection refused (10.0.0.1:1)',
+    'h:1: listen EADDRINUSE: address already in use h:1. Stop it, or wait':
+      'h:1: address already in use. Stop it, or wait',
+  }
+  for (const [given, shown] of Object.entries(messages))
+    it(shown, () => assert.equal(withoutErrno(withoutLibraryNames(given)), shown))
+})
