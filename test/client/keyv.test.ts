@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { type AddressInfo, createServer } from 'node:net'
 import { describe, it } from 'node:test'
 import { BalsaClient, KeyvBalsa } from '../../src/index.ts'
 
@@ -29,5 +31,17 @@ describe('a Keyv adapter', () => {
     store.namespace = 'b'
     attach(store, 'b')
     assert.equal(store.namespace, 'b')
+  })
+
+  it('fails fast behind a proxy that resets connections', async (t) => {
+    const proxy = createServer((socket) => socket.resetAndDestroy())
+    t.after(() => proxy.close())
+    await once(proxy.listen(0, '127.0.0.1'), 'listening')
+    const endpoints = [`127.0.0.1:${(proxy.address() as AddressInfo).port}`]
+    await using client = new BalsaClient({ endpoints })
+    await assert.rejects(new KeyvBalsa(client).get('a'), {
+      code: 'UNAVAILABLE',
+      message: /refuse connections/,
+    })
   })
 })
