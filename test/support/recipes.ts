@@ -6,10 +6,10 @@ const LIBRARY = new URL('../../src/index.ts', import.meta.url)
 
 /**
  * Writes the modules of docs/recipes.md and docs/leases-and-locks.md, the code blocks that export something, to `DIR/HEADING.ts`,
- * where they find the library as `balsa`. Returns the headings above them.
+ * where they find the library as `balsa-client`. Returns the headings above them.
  */
 export async function writeRecipes(dir: string): Promise<string[]> {
-  const library = join(dir, 'node_modules/balsa')
+  const library = join(dir, 'node_modules/balsa-client')
   await mkdir(library, { recursive: true })
   await writeFile(join(dir, 'package.json'), '{ "type": "module" }')
   await writeFile(join(library, 'package.json'), '{ "type": "module", "exports": "./index.js" }')
