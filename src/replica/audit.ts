@@ -148,6 +148,8 @@ function refusalOf({ kind, data }: LogEntry, { code, message }: ErrorDetail): Li
     const { user, type } = decodeSessionChange(data)
     return { user, operation: `${type}Session`, ...refusal }
   }
+  if (kind === EntryKind.Mirroring) return { operation: mirroringChange.decode(data).type, ...refusal }
+  if (kind !== EntryKind.Command) return { operation: 'internal', ...refusal }
   const { user, operation } = decodeCommand(data)
   const keys = needsOf(operation, () => []).write.map(({ from }) => keyString(from))
   const rights = operation.type === 'rights' ? withoutPassword(operation) : undefined

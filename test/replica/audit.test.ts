@@ -9,6 +9,7 @@ import { encodeCommand, encodeSessionChange, withUser } from '../../src/wire/com
 import { configurationCodec } from '../../src/wire/configuration.ts'
 import { encodeRecovery } from '../../src/wire/fast-writes.ts'
 import { encodeExpiry } from '../../src/wire/expiry.ts'
+import { mirroringChange } from '../../src/wire/mirroring.ts'
 import type { RightsChange } from '../../src/wire/rights.ts'
 import { bytes, put, refusal, Replica, succeeded } from '../kv/support.ts'
 
@@ -111,6 +112,16 @@ describe('the audit log', () => {
     for (const part of parts) assert.ok(!all.includes(part), `${part} is in the log`)
     const logged = new Set(lines().map(({ operation }) => operation))
     assert.deepEqual([...logged].sort(), Object.keys(OPERATIONS).sort())
+  })
+
+  it('logs a refused promotion', async () => {
+    const { replica, lines } = await auditedReplica()
+    const promote = mirroringChange.encode({ type: 'promote', firstRevision: 100, force: false })
+    refusal(replica.apply(EntryKind.Mirroring, promote))
+    assert.deepEqual(
+      lines().map(({ operation, msg }) => [operation, msg]),
+      [['promote', 'refused']],
+    )
   })
 
   it('says what has changed, and who asked for it', async () => {
