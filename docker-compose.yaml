@@ -1,7 +1,7 @@
 # Three nodes on one machine:
-#   docker compose up -d --build --wait      returns when there is a leader
+#   docker compose up -d --build --wait      returns once there is a leader
 #   npx balsa put greeting hello             from the host, through the published ports
-#   docker compose exec n1 balsa status      from inside
+#   docker compose exec n1 balsa status      from inside a container
 #   docker compose kill n1                   and watch it survive
 # Five nodes: docker compose -f docker/compose.5.yaml up -d --build --wait
 name: balsa
@@ -11,7 +11,7 @@ x-node: &node
   build: .
   restart: unless-stopped
   stop_grace_period: 20s
-  # Nothing but the data is written.
+  # Only the data volume and /tmp are writable.
   read_only: true
   tmpfs: [/tmp]
   cap_drop: [ALL]
@@ -23,7 +23,7 @@ x-node: &node
 x-environment: &environment
   BALSA_CLUSTER_NAME: compose
   BALSA_PEERS: n1=n1:8001,n2=n2:8001,n3=n3:8001
-  # What `balsa` asks inside a container.
+  # The endpoints that the `balsa` CLI uses inside a container.
   BALSA_ENDPOINTS: n1:7001,n2:7001,n3:7001
 
 services:

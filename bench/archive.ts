@@ -34,7 +34,7 @@ export async function measureArchive(
         )
       }
       await inBatches(keys, put)
-      say(`${keys} keys are there`)
+      say(`loaded ${keys} keys`)
       await underSteadyLoad(client, cluster.nodes) // warms up
       keep('steady load without the archive', await underSteadyLoad(client, cluster.nodes))
       const began = performance.now()
@@ -56,7 +56,7 @@ export async function measureArchive(
       verify: ['archive', 'verify', place],
     })) {
       const { seconds, peakMb } = await balsa(args)
-      keep(name, `${seconds.toFixed(1)} s, at most ${peakMb} MB of memory`)
+      keep(name, `${seconds.toFixed(1)} s, peak memory ${peakMb} MB`)
     }
     keep('load average', loadavg()[1]!.toFixed(1))
     return results
@@ -79,7 +79,7 @@ async function underSteadyLoad(client: BalsaClient, nodes: readonly LocalNode[])
     await sleep(Math.max(0, began + 100 * burst - performance.now()))
   }
   const percent = (100 * (cpuMs() - before)) / (performance.now() - began)
-  return `${percent.toFixed(1)} % of a core, at most ${lagMs} ms behind`
+  return `${percent.toFixed(1)}% of a core, maximum lag ${lagMs} ms`
 }
 
 /** Waits until the archive has a base and the newest revision. */

@@ -115,11 +115,11 @@ export async function measureAvailability(
       const leader = await cluster.leader()
       const killedAt = performance.now()
       timeline.note(since(), 'leader killed')
-      say(`killing ${leader.id}, the leader`)
+      say(`killing the leader, ${leader.id}`)
       await cluster.kill(leader)
       await pause(options.seconds * 2000 - since())
       timeline.note(since(), 'node started again')
-      say(`starting ${leader.id} again`)
+      say(`restarting ${leader.id}`)
       cluster.start(leader)
       await load
       const withoutServiceMs = Math.round(silence(acknowledgements, killedAt))

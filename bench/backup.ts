@@ -48,7 +48,7 @@ export async function measureBackup(
       await inBatches(options.keys, async (keys) => {
         await client.putMany(keys.map((key) => [key, valueOf(key, options.valueBytes)]))
       })
-      say(`${options.keys} keys are there`)
+      say(`loaded ${options.keys} keys`)
       keep('puts alone', latency(await load(client, options.valueBytes)))
       const [during, took] = await Promise.all([
         load(client, options.valueBytes),
@@ -69,7 +69,7 @@ export async function measureBackup(
       const entries = await client.getMany(keys)
       keys.forEach((key, i) => {
         if (entries[i]?.text() !== valueOf(key, options.valueBytes))
-          throw new Error(`${key} is not what it was`)
+          throw new Error(`${key} has a different value after the restore`)
       })
     })
     keep('keys compared', `${options.keys}, all equal`)
@@ -128,7 +128,7 @@ export async function balsa(args: readonly string[]): Promise<Took> {
   }, 100)
   const code = await new Promise<number | null>((resolve) => child.once('exit', resolve))
   clearInterval(watching)
-  if (code !== 0) throw new Error(`balsa ${args.join(' ')} ended with code ${code}`)
+  if (code !== 0) throw new Error(`balsa ${args.join(' ')} exited with code ${code}`)
   return { seconds: (performance.now() - began) / 1000, peakMb }
 }
 
@@ -143,7 +143,7 @@ async function residentMb(pid: number): Promise<number> {
 
 function words({ seconds, peakMb }: Took, keys: number): string {
   const rate = Math.round(keys / seconds).toLocaleString('en')
-  return `${seconds.toFixed(1)} s, ${rate} keys/s${peakMb === 0 ? '' : `, at most ${peakMb} MB of memory`}`
+  return `${seconds.toFixed(1)} s, ${rate} keys/s${peakMb === 0 ? '' : `, peak memory ${peakMb} MB`}`
 }
 
 function latency({ opsPerSecond, p50, p99, errors }: LoadResult): string {

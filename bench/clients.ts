@@ -75,7 +75,7 @@ function perform(
       if (report.type === 'counted') resolve(report)
       else reject(new Error(report.text))
     }
-    const onExit = (code: number | null): void => reject(new Error(`a client ended with code ${code}`))
+    const onExit = (code: number | null): void => reject(new Error(`a client process exited with code ${code}`))
     child.on('message', listen)
     child.once('exit', onExit)
     child.send(task)

@@ -32,7 +32,7 @@ export async function measureConsole({
     while (pages.length < TABS) pages.push((await openConsole(browser, leader.clientAddress, route)).page)
     costs[`leader with ${TABS} tabs of ${name}, % of a core`] = await percentOfCore(leader)
   }
-  if ((await client.status()).term !== term) throw new Error('the leader has changed: measure again')
+  if ((await client.status()).term !== term) throw new Error('the leader changed during the measurement: run it again')
   // Ten tabs that draw at the same moment would measure the cores of this machine.
   const page = pages.pop()!
   await Promise.all(pages.map((other) => other.close()))
@@ -47,7 +47,7 @@ export async function measureConsole({
 async function percentOfCore({ pid }: LocalNode): Promise<string> {
   await sleep(MEASURE_MS / 2)
   const before = usageOf(pid)
-  if (before === undefined) throw new Error('processor time is read from /proc, which needs Linux')
+  if (before === undefined) throw new Error('measuring CPU time requires /proc (Linux only)')
   await sleep(MEASURE_MS)
   return ((100 * (usageOf(pid)!.cpuMs - before.cpuMs)) / MEASURE_MS).toFixed(2)
 }
@@ -55,8 +55,8 @@ async function percentOfCore({ pid }: LocalNode): Promise<string> {
 /** Kills a node, and returns the milliseconds until the page shows it. The page notes the time, because asking it takes a while. */
 async function timeToShow(page: Page, { pid }: LocalNode, selector: string): Promise<string> {
   const observe = `void (window.shownAt = new Promise((resolve) => {
-    const look = () => document.querySelector('${selector}') && resolve(Date.now())
-    new MutationObserver(look).observe(document.body, { subtree: true, childList: true })
+    const check = () => document.querySelector('${selector}') && resolve(Date.now())
+    new MutationObserver(check).observe(document.body, { subtree: true, childList: true })
   }))`
   await page.evaluate(observe)
   // The worst moment is just after an answer.

@@ -10,8 +10,8 @@ const KEYS_IN_FOLDER = 10_000
 const RUNS = 5
 
 /** Resolves to the milliseconds from the start of navigation until a frame with rows of keys has been painted. */
-const PAINTED = `new Promise(function look(resolve) {
-  requestAnimationFrame(() => document.querySelector('.keys-rows a') ? setTimeout(() => resolve(performance.now())) : look(resolve))
+const PAINTED = `new Promise(function check(resolve) {
+  requestAnimationFrame(() => document.querySelector('.keys-rows a') ? setTimeout(() => resolve(performance.now())) : check(resolve))
 })`
 
 new Command('npm run bench -- keys-page')

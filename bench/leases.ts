@@ -50,11 +50,11 @@ export async function measureLeases(
   const before = usageOf(pid)!.rssBytes
   const held: Lease[] = []
   const grantingMs = await each(async () => held.push(await client.lease({ ttlMs: TTL_MS })))
-  say(`${leases} leases are there`)
+  say(`granted ${leases} leases`)
   await sleep(RENEWAL_MS)
   const leaderCores = await coresFor(3 * RENEWAL_MS)
   const bytesPerLease = Math.round((usageOf(pid)!.rssBytes - before) / leases)
-  if (held.some(({ signal }) => signal.aborted)) throw new Error('a lease has ended')
+  if (held.some(({ signal }) => signal.aborted)) throw new Error('a lease expired during the measurement')
   // The cluster ends anyway: nothing has to be revoked.
   void client.close()
   const grantedPerSecond = Math.round((leases * 1000) / grantingMs)

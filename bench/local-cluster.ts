@@ -116,6 +116,6 @@ function ready(child: ChildProcess): Promise<void> {
     child.stdout!.on('data', read)
     child.stderr!.on('data', read)
     child.once('error', reject)
-    child.once('exit', (code) => reject(new Error(`the cluster ended with code ${code}:\n${printed}`)))
+    child.once('exit', (code) => reject(new Error(`the cluster exited with code ${code}:\n${printed}`)))
   })
 }

@@ -42,13 +42,13 @@ interface Options extends MeasureOptions {
 
 const program = new Command('npm run bench --')
   .description(
-    'Load on a cluster of this machine: closed loop, the client library, acknowledged operations only.',
+    'Benchmark a local cluster: a closed loop through the client library, counting only acknowledged operations.',
   )
   .addHelpText('after', '\nTo list the other benchmarks: npm run bench -- help')
-  .option('--nodes <n>', 'how many nodes', wholeNumber, 3)
+  .option('--nodes <n>', 'number of nodes', wholeNumber, 3)
   .option(
     '--keys <n>',
-    'how many keys; fewer where their values would take more than 256 MB',
+    'number of keys, reduced if their values would exceed 256 MB',
     wholeNumber,
     100_000,
   )
@@ -58,59 +58,59 @@ const program = new Command('npm run bench --')
     oneOf<KeyDistribution>(['uniform', 'zipfian']),
     'uniform',
   )
-  .option('--value-bytes <list>', 'bytes of a value', listOf(wholeNumber), [256])
-  .option('--in-flight <list>', 'how many operations at a time', listOf(wholeNumber), [1, 16, 64, 256, 1024])
-  .option('--clients <n>', 'client processes, over which --in-flight is spread', wholeNumber, 1)
-  .option('--ops <list>', `which of ${OPS.join(', ')}`, listOf(oneOf(OPS)), ['put', 'get'])
+  .option('--value-bytes <list>', 'value size in bytes', listOf(wholeNumber), [256])
+  .option('--in-flight <list>', 'number of concurrent operations', listOf(wholeNumber), [1, 16, 64, 256, 1024])
+  .option('--clients <n>', 'number of client processes, which share --in-flight', wholeNumber, 1)
+  .option('--ops <list>', `operations to measure: ${OPS.join(', ')}`, listOf(oneOf(OPS)), ['put', 'get'])
   .option(
     '-p, --percent <n>',
-    'of mixed: so many of a hundred are puts; of recent: are a put and a get of the same key',
+    'percentage of operations that are puts (mixed), or a put and a get of the same key (recent)',
     wholeNumber,
     50,
   )
-  .option('--scans <n>', 'further clients that read all keys over and over meanwhile', wholeNumber, 0)
-  .option('--warm-up <s>', 'seconds before the measurement', wholeNumber, 3)
-  .option('--seconds <s>', 'seconds of measurement', wholeNumber, 10)
-  .option('--rounds <n>', 'so many times all of it, by turns; the table has medians', wholeNumber, 1)
+  .option('--scans <n>', 'number of extra clients that continuously scan all keys', wholeNumber, 0)
+  .option('--warm-up <s>', 'warm-up before each measurement, in seconds', wholeNumber, 3)
+  .option('--seconds <s>', 'duration of each measurement in seconds', wholeNumber, 10)
+  .option('--rounds <n>', 'number of times to repeat all measurements; the table shows medians', wholeNumber, 1)
   .option(
     '--others-at-most <percent>',
-    'measure again while other processes use more of all processors',
+    'repeat a measurement if other processes use more than this percentage of all CPUs',
     wholeNumber,
     100,
   )
   .option(
     '--delay <ms>',
-    'one way, between the nodes and between them and the clients; for few operations at a time',
+    'one-way delay between nodes, and between nodes and clients; use with low concurrency',
     wholeNumber,
     0,
   )
-  .option('--tls', 'by turns without TLS and with it, on a cluster each, and the ratio')
-  .option('--endpoints <list>', 'a running cluster instead of one of its own', listOf(String))
+  .option('--tls', 'compare a cluster without TLS to one with TLS')
+  .option('--endpoints <list>', 'use a running cluster instead of starting one', listOf(String))
   .option(
     '--base-port <port>',
-    'the lowest port of its own cluster, or the next that are free',
+    'first port to try for the cluster',
     wholeNumber,
     21_001,
   )
-  .option('--json', 'one JSON object a line')
-  .option('--report <file>', 'an HTML file with plots besides')
-  .option('--plot <file>', 'a picture of the median latencies besides (SVG)')
+  .option('--json', 'print one JSON object per line')
+  .option('--report <file>', 'also write an HTML report with plots to this file')
+  .option('--plot <file>', 'also write a plot of the median latencies to this file (SVG)')
   .option(
     '--availability',
-    'puts second by second while the leader is killed and comes back, instead: three times --seconds, at the first --in-flight',
+    'instead, measure puts per second while the leader is killed and restarted; runs for three times --seconds at the first --in-flight',
   )
-  .option('--start-up', 'how long a node with --keys keys takes to start, instead of load')
+  .option('--start-up', 'instead, measure the startup time of a node with --keys keys')
   .option(
     '--snapshot',
-    'a node that comes back and is brought --keys keys, and what the others notice, instead of load',
+    'instead, measure sending a snapshot of --keys keys to a restarted node, and its effect on the others',
   )
-  .option('--watchers <n>', 'so many watchers of what is put, instead of load', wholeNumber)
-  .option('--leases <n>', 'so many leases that one client keeps alive, instead of load', wholeNumber)
-  .option('--archive', 'an archive of --keys keys, and the ways back from it, instead of load')
-  .option('--backup', 'backup, verification and restore of --keys keys, instead of load')
+  .option('--watchers <n>', 'instead, measure event delivery to this many watchers', wholeNumber)
+  .option('--leases <n>', 'instead, measure one client keeping this many leases alive', wholeNumber)
+  .option('--archive', 'instead, measure archiving --keys keys and restoring from the archive')
+  .option('--backup', 'instead, measure backing up, verifying, and restoring --keys keys')
   .option(
     '--console',
-    'the cost of ten tabs of the console, and how soon it shows a dead node, instead of load',
+    'instead, measure the cost of ten console tabs, and how quickly they show a dead node',
   )
   .option('--key-memory', 'measure the memory per key by adding --keys keys, instead of load')
   .action(bench)
@@ -147,7 +147,7 @@ function startCluster({ nodes, basePort, delay, ops }: Options): Promise<LocalCl
 
 async function tls(options: Options): Promise<void> {
   if (options.endpoints !== undefined || options.delay > 0)
-    throw new Error('--tls starts clusters of its own, and goes neither with --endpoints nor with --delay')
+    throw new Error('--tls starts its own clusters and cannot be combined with --endpoints or --delay')
   const results = await compareTls(options, say)
   if (options.json) for (const result of results) console.log(JSON.stringify(result))
   else console.log(tlsTable(results))
@@ -176,7 +176,7 @@ async function availability(options: Options): Promise<void> {
       table.push([second, acknowledged, errors, event ?? ''])
     }
     console.log(table.toString())
-    console.log(`without service: ${result.withoutServiceMs} ms`)
+    console.log(`downtime: ${result.withoutServiceMs} ms`)
   }
   await report(options, [], result)
 }
@@ -187,7 +187,7 @@ async function report(options: Options, rows: readonly Row[], result?: Availabil
     `${options.nodes} nodes, Node ${process.version}, ${options.clients} client processes, ` +
     `${options.keysDistribution} keys, ${options.seconds} s each.`
   await writeFile(options.report, htmlReport(about, rows, result))
-  say(`the report is in ${options.report}`)
+  say(`wrote the report to ${options.report}`)
 }
 
 function startUp(options: Options, results: Awaited<ReturnType<typeof measureStartUp>>): void {
@@ -195,14 +195,14 @@ function startUp(options: Options, results: Awaited<ReturnType<typeof measureSta
     for (const result of results) console.log(JSON.stringify(result))
     return
   }
-  const table = tableWith(['start after', 'up, s', 'serves, s'], ['left', 'right', 'right'])
+  const table = tableWith(['start after', 'up (s)', 'serving (s)'], ['left', 'right', 'right'])
   for (const { after, up, serves } of results) table.push([after, up, serves])
   console.log(table.toString())
 }
 
 function printFigures(options: Options, results: object): void {
   if (options.json) return console.log(JSON.stringify(results))
-  const table = tableWith(['what', ''], ['left', 'right'])
+  const table = tableWith(['metric', 'value'], ['left', 'right'])
   table.push(...Object.entries(results))
   console.log(table.toString())
 }

@@ -37,7 +37,7 @@ export function parseUsage(stat: string, status: string, ticks: number): Usage {
   const rss = /^VmRSS:\s+(\d+) kB$/m.exec(status)
   const file = /^RssFile:\s+(\d+) kB$/m.exec(status)
   if (!Number.isFinite(user) || !Number.isFinite(system) || rss === null || file === null) {
-    throw new Error('this is not what proc(5) describes')
+    throw new Error('unexpected format of /proc/PID/stat or /proc/PID/status')
   }
   return {
     cpuMs: ((user + system) * 1000) / ticks,

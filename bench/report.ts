@@ -18,10 +18,10 @@ export function htmlReport(about: string, rows: readonly Row[], availability?: A
       const lines = linesOf(rows, pick)
       if (lines.length > 0) parts.push(linePlot(lines, options))
     }
-    plot('Throughput', 'operations a second', ({ opsPerSecond }) => opsPerSecond)
+    plot('Throughput', 'operations per second', ({ opsPerSecond }) => opsPerSecond)
     plot('Median latency', 'p50, ms', ({ p50 }) => p50)
     plot('Tail latency', 'p99, ms', ({ p99 }) => p99)
-    plot('Processor time of the leader', 'µs an operation', leaderOf('cpuUsPerOp'))
+    plot('Leader CPU time', 'µs per operation', leaderOf('cpuUsPerOp'))
     parts.push(tableOfRows(rows))
   }
   if (availability) parts.push(availabilityOf(availability))
@@ -71,10 +71,10 @@ function availabilityOf({ seconds, inFlight, withoutServiceMs }: Availability): 
     points: seconds.map((second) => [second.second, second[pick]]),
   })
   const plot = linePlot([line('acknowledged', 'acknowledged'), line('errors', 'errors')], {
-    title: `Puts while the leader is killed and comes back, ${inFlight} in flight`,
+    title: `Puts while the leader is killed and restarted, ${inFlight} in flight`,
     x: 'seconds',
-    y: 'puts in the second',
+    y: 'puts per second',
     marks: seconds.flatMap(({ second, event }) => (event === undefined ? [] : [{ x: second, text: event }])),
   })
-  return `${plot}<p>Without service: ${withoutServiceMs} ms.</p>`
+  return `${plot}<p>Downtime: ${withoutServiceMs} ms.</p>`
 }

@@ -13,7 +13,7 @@ export interface Acknowledgement {
 export function silence(acknowledgements: readonly Acknowledgement[], killedAt: number): number {
   const ends = acknowledgements.map(({ ended }) => ended).toSorted((a, b) => a - b)
   if (ends.length === 0 || ends[0]! > killedAt || ends.at(-1)! <= killedAt) {
-    throw new RangeError('there was no service before the kill, or none after it')
+    throw new RangeError('expected acknowledged puts both before and after the kill')
   }
   let longest = 0
   for (let i = 1; i < ends.length; i++) {

@@ -60,11 +60,11 @@ export async function measureSnapshot(
     for (const node of nodes) node.start(NO_CUTS)
     await fill(all, options, 0, 1)
     const without = await load(all, options.seconds * 1000)
-    say(`without cuts: ${without.opsPerSecond} puts/s, p99 ${without.p99} ms`)
+    say(`without log trimming: ${without.opsPerSecond} puts/s, p99 ${without.p99} ms`)
     for (const node of nodes) await node.end('SIGTERM')
     for (const node of nodes) node.start(CUTS)
     const withCuts = await load(all, options.seconds * 1000)
-    say(`with cuts: ${withCuts.opsPerSecond} puts/s, p99 ${withCuts.p99} ms`)
+    say(`with log trimming: ${withCuts.opsPerSecond} puts/s, p99 ${withCuts.p99} ms`)
     const away = nodes.find((node) => !node.leads)!
     const others = nodes.filter((node) => node !== away)
     const endpoints = others.map(({ endpoint }) => endpoint)
@@ -77,11 +77,11 @@ export async function measureSnapshot(
       await away.said('receiving a snapshot')
       const began = performance.now()
       returns()
-      await away.said('replaced the state by that of a snapshot')
+      await away.said('replaced the state with a snapshot')
       return (performance.now() - began) / 1000
     }
     const idleSeconds = await bringBack(() => {})
-    say(`${options.keys} keys, nothing else going on: ${idleSeconds.toFixed(1)} s`)
+    say(`${options.keys} keys, idle cluster: ${idleSeconds.toFixed(1)} s`)
     const leader = others.find((node) => node.leads)!
     const leaderBeforeMb = await leader.peakMb()
     let sending: ReturnType<typeof load> | undefined
@@ -129,7 +129,7 @@ class SnapshotNode {
 
   /** Whether the last that it said of its role is that it leads. */
   get leads(): boolean {
-    return this.log.lastIndexOf('"this node leads"') > this.log.lastIndexOf('"following ')
+    return this.log.lastIndexOf('"this node is the leader"') > this.log.lastIndexOf('"following ')
   }
 
   start(more: readonly string[]): void {

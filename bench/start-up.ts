@@ -79,7 +79,7 @@ class BenchNode {
         printed += chunk.toString()
         if (printed.includes('"the node is up"')) resolve(since())
       })
-      child.once('exit', (code) => reject(new Error(`the node ended with code ${code}:\n${printed}`)))
+      child.once('exit', (code) => reject(new Error(`the node exited with code ${code}:\n${printed}`)))
     })
     await using client = new BalsaClient({ endpoints: [this.endpoint], timeoutMs: 60_000 })
     await client.get('key-0')

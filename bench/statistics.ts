@@ -8,7 +8,7 @@ export interface Spread {
 
 /** Median, least and greatest. @throws RangeError where there is no figure */
 export function spreadOf(figures: readonly number[]): Spread {
-  if (figures.length === 0) throw new RangeError('no figures')
+  if (figures.length === 0) throw new RangeError('no values')
   const sorted = figures.toSorted((a, b) => a - b)
   const middle = sorted.length >> 1
   const median = sorted.length % 2 === 1 ? sorted[middle]! : (sorted[middle - 1]! + sorted[middle]!) / 2
@@ -20,7 +20,7 @@ export function spreadOf(figures: readonly number[]): Spread {
  * @throws RangeError where there is no figure
  */
 export function percentileOf(sorted: ArrayLike<number>, percent: number): number {
-  if (sorted.length === 0) throw new RangeError('no figures')
+  if (sorted.length === 0) throw new RangeError('no values')
   // Rounded first, so that 99.9 % of 1000 is the 999th although the product is a hair above it.
   const rank = Math.ceil(Number(((percent / 100) * sorted.length).toFixed(6)))
   return sorted[Math.min(Math.max(rank, 1), sorted.length) - 1]!

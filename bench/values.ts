@@ -4,7 +4,7 @@ import { InvalidArgumentError } from 'commander'
 export function wholeNumber(text: string): number {
   const value = Number(text)
   if (text.trim() === '' || !Number.isSafeInteger(value) || value < 0) {
-    throw new InvalidArgumentError('It must be a whole number.')
+    throw new InvalidArgumentError('Expected a non-negative integer.')
   }
   return value
 }
@@ -13,7 +13,7 @@ export function wholeNumber(text: string): number {
 export function oneOf<T extends string>(words: readonly T[]): (text: string) => T {
   return (text) => {
     const found = words.find((word) => word === text)
-    if (found === undefined) throw new InvalidArgumentError(`It must be one of ${words.join(', ')}.`)
+    if (found === undefined) throw new InvalidArgumentError(`Allowed choices are ${words.join(', ')}.`)
     return found
   }
 }

@@ -93,7 +93,7 @@ function revisionOf(event: Reader, entryTag: number, revisionTag: number): numbe
 /** Moves on to the field with this tag. */
 function fieldOf(reader: Reader, wanted: number): Reader {
   for (let tag = reader.tag(); tag !== wanted; tag = reader.tag()) {
-    if (tag === 0) throw new Error(`an event has no field with the tag ${wanted}`)
+    if (tag === 0) throw new Error(`event has no field with tag ${wanted}`)
     reader.skip(tag)
   }
   return reader

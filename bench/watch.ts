@@ -89,7 +89,7 @@ export async function measureWatchOf(
   await using counting = new Counting()
   await counting.watch({ system: system.api, address: node.address, prefix: PREFIX, watchers })
   const after = usageOf(node.pid)?.rssBytes ?? 0
-  say(`${system.name}: ${watchers} watchers are there`)
+  say(`${system.name}: started ${watchers} watchers`)
 
   await putFor(warmUp)
   await counting.take()
@@ -142,7 +142,7 @@ class Counting implements AsyncDisposable {
   async await(events: number): Promise<Map<number, number>> {
     const last = new Map<number, number>()
     for (let count = 0, tries = 0; count < events; tries++) {
-      if (tries === 60) throw new Error(`${count} events have come instead of ${events}`)
+      if (tries === 60) throw new Error(`received ${count} events, expected ${events}`)
       await sleep(500)
       const counted = await this.take()
       count += counted.events
@@ -158,7 +158,7 @@ class Counting implements AsyncDisposable {
   #ask(order: WatchOrder): Promise<WatchReport> {
     return new Promise((resolve, reject) => {
       const onExit = (code: number | null): void =>
-        reject(new Error(`the process with the watchers ended with code ${code}`))
+        reject(new Error(`the watcher process exited with code ${code}`))
       this.#child.once('exit', onExit)
       this.#child.once('message', (report: WatchReport) => {
         this.#child.off('exit', onExit)

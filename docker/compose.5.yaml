@@ -1,4 +1,4 @@
-# Five nodes on one machine; two may be lost. From the project's folder:
+# Five nodes on one machine, which tolerate two failures. From the project root:
 #   docker compose -f docker/compose.5.yaml up -d --build --wait
 #   npx balsa put greeting hello --endpoints 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
 name: balsa-5
@@ -8,7 +8,7 @@ x-node: &node
   build: ..
   restart: unless-stopped
   stop_grace_period: 20s
-  # Nothing but the data is written.
+  # Only the data volume and /tmp are writable.
   read_only: true
   tmpfs: [/tmp]
   cap_drop: [ALL]
@@ -20,7 +20,7 @@ x-node: &node
 x-environment: &environment
   BALSA_CLUSTER_NAME: compose-5
   BALSA_PEERS: n1=n1:8001,n2=n2:8001,n3=n3:8001,n4=n4:8001,n5=n5:8001
-  # What `balsa` asks inside a container.
+  # The endpoints that the `balsa` CLI uses inside a container.
   BALSA_ENDPOINTS: n1:7001,n2:7001,n3:7001,n4:7001,n5:7001
 
 services:

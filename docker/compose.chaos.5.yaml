@@ -1,4 +1,4 @@
-# The same for five nodes: see compose.chaos.yaml.
+# The five-node version of compose.chaos.yaml.
 #   docker compose -f docker/compose.5.yaml -f docker/compose.chaos.5.yaml up -d --build --wait
 name: balsa-chaos-5
 

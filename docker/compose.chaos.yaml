@@ -1,17 +1,17 @@
-# For fault injection: a cluster beside the one in use, on ports and volumes of its own, with disks that can be full.
+# A separate cluster for fault injection, with its own ports and volumes, and disks that can be filled up.
 #   docker compose -f docker-compose.yaml -f docker/compose.chaos.yaml up -d --build --wait
 #   npx balsa chaos --compose docker-compose.yaml --compose docker/compose.chaos.yaml --project balsa-chaos
 #   docker compose -f docker-compose.yaml -f docker/compose.chaos.yaml down --volumes
-# `!override` takes Compose 2.24 or newer.
+# `!override` requires Compose 2.24 or later.
 name: balsa-chaos
 
 x-disk: &disk
   driver: local
-  # In memory: small, fast, and full of nothing else. It belongs to the image's user.
+  # A small, fast, dedicated in-memory disk, owned by the image's user.
   driver_opts: { type: tmpfs, device: tmpfs, o: 'size=512m,uid=1000,gid=1000,mode=0700' }
 
-# What fits such a disk: writes go on until it is nearly full, and the log is cut sooner, so that a node that was away is
-# brought the whole state now and then.
+# Settings for a small disk: writes continue until it is nearly full, and the log is trimmed sooner, so that a node that
+# was down sometimes needs a snapshot.
 x-small: &small
   BALSA_MIN_FREE_BYTES: 32MiB
   BALSA_LOG_KEEP_BYTES: 8MiB
@@ -21,8 +21,8 @@ services:
   n2: { environment: *small, ports: !override ['127.0.0.1:17102:7001'] }
   n3: { environment: *small, ports: !override ['127.0.0.1:17103:7001'] }
 
-  # A disk in memory is gone when the last container that uses it stops, and the nodes here are stopped: this one keeps
-  # them. It is also from where a disk is filled, whether its node lives or not.
+  # A tmpfs volume is lost when the last container that uses it stops, so this container keeps the volumes mounted while
+  # nodes are stopped. It is also used to fill a disk, whether or not its node is running.
   disks:
     image: balsa
     entrypoint: [sleep, infinity]
@@ -32,7 +32,7 @@ services:
     network_mode: none
     cap_drop: [ALL]
     security_opt: ['no-new-privileges:true']
-    # There is nothing to wait for; without a check `up --wait` would call it a failure.
+    # There is nothing to wait for, but without this check `up --wait` would report a failure.
     healthcheck: { test: [CMD, 'true'], interval: 1s }
     volumes: ['n1:/disks/n1', 'n2:/disks/n2', 'n3:/disks/n3']
 

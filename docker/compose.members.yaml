@@ -1,12 +1,12 @@
-# For changes of members: a second cluster beside the one in use, and three nodes that can join it.
+# A separate cluster for trying membership changes, with three more nodes that can join it.
 #   docker compose -f docker-compose.yaml -f docker/compose.members.yaml up -d --build --wait
-#   docker compose -f docker-compose.yaml -f docker/compose.members.yaml up -d --wait n4 n5      three nodes become five
+#   docker compose -f docker-compose.yaml -f docker/compose.members.yaml up -d --wait n4 n5      grows to five nodes
 #   docker compose -f docker-compose.yaml -f docker/compose.members.yaml exec n4 balsa members remove n1
 #   docker compose -f docker-compose.yaml -f docker/compose.members.yaml rm --stop --force n1
-# `!override` takes Compose 2.24 or newer.
+# `!override` requires Compose 2.24 or later.
 name: balsa-members
 
-x-joining: &joining # It starts only when it is named.
+x-joining: &joining # Starts only when named on the command line.
   profiles: [joining]
   image: balsa
   restart: unless-stopped
@@ -25,7 +25,7 @@ services:
   n3: { ports: !override ['127.0.0.1:17403:7001'] }
   n4:
     <<: *joining
-    # Any member will do. It has to run while the node is new.
+    # Any member works for BALSA_JOIN, but it must be running when the new node first starts.
     environment:
       { BALSA_ID: n4, BALSA_JOIN: 'n1:7001', BALSA_ADVERTISE: 'n4:7001', BALSA_PEER_ADVERTISE: 'n4:8001' }
     ports: ['127.0.0.1:17404:7001']

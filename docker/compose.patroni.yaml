@@ -1,8 +1,8 @@
-# Patroni keeps PostgreSQL alive, with the three nodes of docker-compose.yaml in the place of etcd:
+# Highly available PostgreSQL with Patroni, using the three nodes of docker-compose.yaml in place of etcd:
 #   docker compose -f docker-compose.yaml -f docker/compose.patroni.yaml up -d --build --wait
-#   docker compose exec db1 patronictl -c /etc/patroni.yaml list       which one is the leader
+#   docker compose exec db1 patronictl -c /etc/patroni.yaml list       shows the leader
 #   docker compose kill db1 n1                                         and watch both survive
-# Clients find the leader at the port for databases of the node whose http://…:8008/primary answers with 200.
+# To reach the leader, connect to the database port of the node whose http://…:8008/primary returns 200.
 
 x-db: &db
   image: balsa-patroni
@@ -23,7 +23,7 @@ x-environment: &environment
   PATRONI_RESTAPI_LISTEN: 0.0.0.0:8008
   PATRONI_POSTGRESQL_LISTEN: 0.0.0.0:5432
   PATRONI_SUPERUSER_USERNAME: postgres
-  # For a trial on one machine. Choose your own.
+  # These default passwords are for local testing only. Set your own.
   PATRONI_SUPERUSER_PASSWORD: ${POSTGRES_PASSWORD:-postgres}
   PATRONI_REPLICATION_USERNAME: replicator
   PATRONI_REPLICATION_PASSWORD: ${REPLICATION_PASSWORD:-replicator}

@@ -1,6 +1,6 @@
-# TLS for the cluster of docker-compose.yaml, whose certificates are made at the first start and renewed at later ones:
+# Adds TLS to the cluster in docker-compose.yaml. Certificates are created on the first start and renewed on later ones:
 #   docker compose -f docker-compose.yaml -f docker/compose.tls.yaml up -d --build --wait
-#   docker compose -f docker-compose.yaml -f docker/compose.tls.yaml exec n1 balsa status          from inside
+#   docker compose -f docker-compose.yaml -f docker/compose.tls.yaml exec n1 balsa status          from inside a container
 #   docker compose -f docker-compose.yaml -f docker/compose.tls.yaml cp certs:/certs certs         for clients on the host
 #   npx balsa status --tls-ca certs/ca.crt --tls-cert certs/client-root.crt --tls-key certs/client-root.key
 
@@ -12,14 +12,14 @@ x-tls: &tls
   BALSA_PEER_TLS_CRL: /certs/ca.crl
   # For the health check, which has no certificate.
   BALSA_HEALTH_LISTEN: 127.0.0.1:9001
-  # What `balsa` shows inside a container: the certificate of the node.
+  # Inside a container, the `balsa` CLI presents the node's certificate.
   BALSA_CLIENT_TLS_CA: /certs/ca.crt
 
 x-node: &node
   depends_on: { certs: { condition: service_completed_successfully } }
 
 services:
-  # It runs as root, so that the nodes can read their own keys, but not that of the CA.
+  # Runs as root, so that the nodes can read their own keys but not the CA's.
   certs:
     image: balsa
     user: root

@@ -1,7 +1,7 @@
 #!/bin/sh
-# Exits with 0 if the node at HOST:PORT is ready (default: the one in this container), and says why if it is not.
-# Docker asks every two seconds, which is too often to start Node.js each time. So bash asks for the page, at the address for
-# probes if there is one. Only where it gets no such page, as from a port with TLS, the program has to ask.
+# Exits with 0 if the node at HOST:PORT is ready (default: the one in this container). Otherwise, prints the reason.
+# Docker runs this every two seconds, which is too often to start Node.js each time. So bash requests /readyz, from the
+# health address if there is one. The script falls back to the CLI only if the response is unusable, as on a TLS port.
 node=${1:-127.0.0.1:7001}
 at=${BALSA_HEALTH_LISTEN:-$node}
 host=${at%:*}

@@ -17,12 +17,12 @@ interface Flags {
 
 const program = new Command('npm run explore --')
   .description(
-    'Steps through a script of the core: what each server does, and the rule of Raft that it follows.',
+    'Step through a Raft script, showing what each server does and which rule it follows.',
   )
-  .argument('[script]', 'a golden script, by name or the beginning of it, or the path of one of your own')
-  .option('--all', 'print all steps and wait for no keys (so too where there is no terminal)')
-  .option('--width <columns>', 'how wide to print, instead of as wide as the terminal')
-  .addHelpText('after', `\nCommands of a script:${COMMANDS}`)
+  .argument('[script]', 'name or name prefix of a golden script, or the path of your own script')
+  .option('--all', 'print all steps without waiting for keys (the default without a terminal)')
+  .option('--width <columns>', 'output width (default: the terminal width)')
+  .addHelpText('after', `\nScript commands:${COMMANDS}`)
   .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : USAGE))
   .parse()
 
@@ -33,7 +33,7 @@ const { all = false, width: wanted } = program.opts<Flags>()
 const width = Number(wanted ?? process.stdout.columns ?? FALLBACK_WIDTH)
 const [named] = program.args
 if (!Number.isSafeInteger(width) || width < 20)
-  fail(`--width must be a whole number from 20 on, and is ${wanted}`)
+  fail(`--width must be an integer of at least 20, got ${wanted}`)
 else if (named === undefined) list()
 else await explore(named)
 
@@ -43,7 +43,7 @@ function fail(message: string): void {
 }
 
 function list(): void {
-  console.log('npm run explore -- SCRIPT, where SCRIPT is one of these, or a file of your own:\n')
+  console.log('Usage: npm run explore -- SCRIPT, where SCRIPT is a file path or one of these:\n')
   const directory = process.cwd()
   for (const name of shippedScripts()) {
     console.log(`${name}`)

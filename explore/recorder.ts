@@ -25,7 +25,7 @@ export interface Frame {
   readonly network: readonly string[]
 }
 
-type Happening = Pick<Frame, 'said' | 'rules' | 'servers' | 'network'>
+type Happening = Omit<Frame, 'command' | 'part' | 'parts' | 'comment'>
 
 /** What a server does in one go: takes an input, gets a write to its disk, applies entries. */
 interface Act {
@@ -136,7 +136,7 @@ export function record(text: string): Frame[] {
     if (command.silent) {
       scene.push(command.text)
       if (commands[at + 1]?.silent) continue
-      const said = [`the scene is set: ${scene.join('; ')}`]
+      const said = [`setup: ${scene.join('; ')}`]
       const { comment } = command
       frames.push({ ...happenings.at(-1)!, command: '', part: 1, parts: 1, comment, said, rules: [] })
       scene = []
@@ -147,7 +147,7 @@ export function record(text: string): Frame[] {
     }
   }
   if (frames.length === 0)
-    throw new ScriptError('nothing happens in it: it has no line that begins with "> "')
+    throw new ScriptError('the script has no commands: no line starts with "> "')
   return frames
 }
 

@@ -192,8 +192,8 @@ export function renderHappening(frame: Frame, { width, paint }: RenderOptions, m
 
 /** What waits in the network. */
 export function renderNetwork({ network }: Frame, { width }: RenderOptions, most = Infinity): string[] {
-  if (network.length === 0) return ['on their way: nothing']
+  if (network.length === 0) return ['in flight: none']
   const shown = network.slice(0, most)
   const more = network.length > shown.length ? [`  … and ${network.length - shown.length} more`] : []
-  return ['on their way:', ...shown.flatMap((message) => wrap(`  ${message}`, width, '      ')), ...more]
+  return ['in flight:', ...shown.flatMap((message) => wrap(`  ${message}`, width, '      ')), ...more]
 }

@@ -11,13 +11,13 @@ function rulesOfTerm({ before, after }: Step, message: Message): Rule[] {
     return [
       rule(
         '§3.3',
-        'The message is of an older term: it changes nothing, and a request is answered with the current term.',
+        'The message has an older term: it changes nothing, and a request gets a reply with the current term.',
       ),
     ]
   }
   if (after.term <= before.term || after.role === 'candidate') return []
-  const news = `The message is of term ${after.term}, higher than its own: it enters that term`
-  return [rule('§3.3', before.role === 'follower' ? `${news}.` : `${news}, as a follower.`)]
+  const news = `The message has a higher term, ${after.term}: the server moves to that term`
+  return [rule('§3.3', before.role === 'follower' ? `${news}.` : `${news} and becomes a follower.`)]
 }
 
 /** The rules by which a message is received, those for all servers (Figure 3.1) first. */
@@ -48,7 +48,7 @@ function rulesOfType(step: Step, message: Message): Rule[] {
       return [
         rule(
           '§6.4',
-          `The reads that waited for this reply are served once entry ${message.index} is applied here.`,
+          `Reads waiting for this reply are served once entry ${message.index} is applied here.`,
         ),
         ...rulesOfFollowersCommit(step.before, step.after),
       ]
@@ -56,7 +56,7 @@ function rulesOfType(step: Step, message: Message): Rule[] {
       return [
         rule(
           '§3.10',
-          'The leader hands over: campaign at once, without a pre-vote. Nobody waits for a time-out.',
+          'The leader is transferring leadership: campaign immediately, without a pre-vote or a timeout.',
         ),
       ]
   }
@@ -69,7 +69,7 @@ function rulesOfRequestVote({ output, before }: Step, type: 'preVote' | 'vote'):
     return [
       rule(
         '§4.2.3',
-        'It has heard from a live leader within an election time-out: the request is ignored, whatever its term.',
+        'It has heard from a leader within the election timeout, so it ignores the request, whatever its term.',
       ),
     ]
   }
@@ -79,28 +79,28 @@ function rulesOfRequestVote({ output, before }: Step, type: 'preVote' | 'vote'):
       ? [
           rule(
             '§9.6',
-            'It hears no leader and the other log is at least as new: it would vote for it. It promises nothing by that.',
+            "It has no active leader and the candidate's log is at least as up to date, so it would vote for it. This is not binding.",
           ),
         ]
-      : [rule('§9.6', 'It would not vote for it: its own log is newer, or its term as high (§3.6.1).')]
+      : [rule('§9.6', 'It would not vote for the candidate: its own log is more up to date, or its term is at least as high (§3.6.1).')]
   }
   if (granted) {
     return [
       rule(
         '§3.4',
-        'One vote a term, first come, first served; and only for a log at least as new as its own (§3.6.1).',
+        'One vote per term, first come, first served, and only for a log at least as up to date as its own (§3.6.1).',
       ),
-      rule('§3.8', 'The vote is on disk before the answer leaves.'),
+      rule('§3.8', 'The vote is written to disk before the reply is sent.'),
     ]
   }
   // A vote given in an older term does not bind.
   const bound = before !== undefined && before.term === reply.term && before.votedFor !== undefined
   return bound
-    ? [rule('§3.4', `It has voted for ${before.votedFor} in this term: one vote a term.`)]
+    ? [rule('§3.4', `It has voted for ${before.votedFor} in this term, and has only one vote per term.`)]
     : [
         rule(
           '§3.6.1',
-          'Its own log is newer (a later last term, or as late and longer): who lacks entries that may be committed gets no vote.',
+          'Its own log is more up to date (a later last term, or the same term and longer). A candidate that may lack committed entries gets no vote.',
         ),
       ]
 }
@@ -111,23 +111,23 @@ function rulesOfVote({ before, after }: Step, type: 'preVoteReply' | 'voteReply'
       rule('§9.6', 'A majority would vote for it.'),
       rule(
         '§3.4',
-        'So it enters a new term and votes for itself; it asks the others when that is on disk (§3.8).',
+        'So it starts a new term and votes for itself. It requests votes once that is on disk (§3.8).',
       ),
     ]
   }
   if (before?.role === 'candidate' && after.role === 'leader') {
     return [
-      rule('§3.4', 'Votes of a majority: it leads. Another majority cannot exist, so a term has one leader.'),
+      rule('§3.4', 'It has a majority of votes and becomes leader. Any two majorities overlap, so a term has at most one leader.'),
       rule(
         '§3.6.2',
-        'It begins with a no-op, because only an entry of its own term tells it what is committed.',
+        'It starts with a no-op, because only an entry from its own term can establish what is committed.',
       ),
     ]
   }
   const asked = type === 'preVoteReply' ? 'preCandidate' : 'candidate'
-  if (before?.role !== asked) return [rule('§3.3', 'An answer to a question that is settled: nothing to do.')]
-  if (after.role === 'follower') return [rule('§3.4', 'A majority refuses: it is a follower again.')]
-  return [rule('§3.4', `${granted ? 'A vote' : 'A refusal'} is counted; no majority yet.`)]
+  if (before?.role !== asked) return [rule('§3.3', 'The reply is for an election that is over: nothing to do.')]
+  if (after.role === 'follower') return [rule('§3.4', 'A majority rejected it, so it becomes a follower again.')]
+  return [rule('§3.4', `${granted ? 'A vote' : 'A rejection'} is counted; no majority yet.`)]
 }
 
 function rulesOfAppend(
@@ -136,7 +136,7 @@ function rulesOfAppend(
 ): Rule[] {
   const rules: Rule[] = []
   if (before?.role === 'candidate' || before?.role === 'preCandidate') {
-    rules.push(rule('§3.4', 'Somebody leads this term: a candidate follows it.'))
+    rules.push(rule('§3.4', 'This term already has a leader, so the candidate becomes a follower.'))
   }
   const { prevLogIndex, prevLogTerm } = message
   const refusal = output.messages.some((reply) => reply.type === 'appendReply' && !reply.success)
@@ -144,7 +144,7 @@ function rulesOfAppend(
     rules.push(
       rule(
         '§3.5',
-        `It has no entry ${prevLogIndex} of term ${prevLogTerm}: it refuses, and says where the logs may agree.`,
+        `It has no entry ${prevLogIndex} with term ${prevLogTerm}, so it refuses the request and hints at where the logs may match.`,
       ),
     )
     return rules
@@ -156,7 +156,7 @@ function rulesOfAppend(
     rules.push(
       rule(
         '§3.5',
-        `Its entry ${first.index} has another term than the leader's: it and all that follow are replaced. They were not committed.`,
+        `Its entry ${first.index} has a different term than the leader's, so that entry and all later ones are replaced. They were not committed.`,
       ),
     )
   } else if (first !== undefined) {
@@ -164,22 +164,22 @@ function rulesOfAppend(
       rule(
         '§3.5',
         prevLogIndex === 0
-          ? 'No entry comes before these, so they fit anywhere: what is new is appended.'
-          : `The entry before fits (${prevLogIndex}, term ${prevLogTerm}), so the logs agree up to there: what is new is appended.`,
+          ? 'No entry precedes these, so they match any log: the new entries are appended.'
+          : `The previous entry matches (${prevLogIndex}, term ${prevLogTerm}), so the logs agree up to that point: the new entries are appended.`,
       ),
     )
   } else {
-    rules.push(rule('§3.5', 'It fits, and there is nothing new in it.'))
+    rules.push(rule('§3.5', 'The logs match, and there are no new entries.'))
   }
-  if (first !== undefined) rules.push(rule('§3.8', 'The answer waits until its disk has them.'))
+  if (first !== undefined) rules.push(rule('§3.8', 'The reply waits until the entries are on disk.'))
   rules.push(...rulesOfFollowersCommit(before, after))
   return rules
 }
 
 function rulesOfHeartbeat({ before, after }: Step): Rule[] {
-  const rules = [rule('§3.4', 'The leader lives: the election timer begins anew.')]
+  const rules = [rule('§3.4', 'The leader is alive, so the election timer is reset.')]
   if (before?.role === 'candidate' || before?.role === 'preCandidate') {
-    rules.push(rule('§3.4', 'Somebody leads this term: a candidate follows it.'))
+    rules.push(rule('§3.4', 'This term already has a leader, so the candidate becomes a follower.'))
   }
   return [...rules, ...rulesOfFollowersCommit(before, after)]
 }
@@ -189,7 +189,7 @@ function rulesOfFollowersCommit(before: Picture | undefined, after: NodeView): R
     ? [
         rule(
           '§3.5',
-          `leaderCommit says what is committed: commitIndex = min(leaderCommit, what it is known to hold) = ${after.commitIndex}.`,
+          `leaderCommit shows what is committed: commitIndex = min(leaderCommit, last matching index) = ${after.commitIndex}.`,
         ),
       ]
     : []
@@ -204,10 +204,10 @@ function rulesOfAppendReply(step: Step, from: NodeId, success: boolean): Rule[] 
       ? [
           rule(
             '§3.5',
-            `The logs differ there: nextIndex of ${from} goes back to ${known.nextIndex}, past a whole term at once, and it tries again.`,
+            `The logs differ there: the leader moves nextIndex for ${from} back to ${known.nextIndex}, skipping a whole term at a time, and retries.`,
           ),
         ]
-      : [rule('§3.5', 'An old refusal: it holds more than that by now.')]
+      : [rule('§3.5', 'A stale rejection: the follower has already moved past that point.')]
   }
   const held = rule(
     '§3.5',
@@ -223,7 +223,7 @@ export function rulesOfLeadersCommit({ before, after }: Step): Rule[] {
     return [
       rule(
         '§3.6.2',
-        `Entry ${after.commitIndex} is on a majority of disks and of the leader's own term: it is committed, and all before it.`,
+        `Entry ${after.commitIndex} is on a majority of disks and is from the leader's own term, so it and all earlier entries are committed.`,
       ),
     ]
   }
@@ -232,7 +232,7 @@ export function rulesOfLeadersCommit({ before, after }: Step): Rule[] {
     ? [
         rule(
           '§3.6.2',
-          `Entry ${reached} is on a majority of disks, but of an older term: it is not counted, for it may still be replaced (Figure 3.7).`,
+          `Entry ${reached} is on a majority of disks but is from an older term, so it is not committed yet: it could still be replaced (Figure 3.7).`,
         ),
       ]
     : []
@@ -249,7 +249,7 @@ function ruleOfReadIndex({ after, output }: Step): Rule {
   return output.messages.some(({ type }) => type === 'readIndexReply')
     ? rule(
         '§6.4',
-        'The sender still follows, and the two are a majority: the leader replies with its commitIndex at once.',
+        'The sender still follows this leader, and the two are a majority, so the leader replies with its commitIndex immediately.',
       )
     : rule(
         '§6.4',
@@ -262,8 +262,8 @@ function rulesOfHeartbeatReply({ output }: Step, from: NodeId): Rule[] {
     ? [
         rule(
           '§3.5',
-          `${from} is there and has not confirmed everything: the leader asks again, for messages may be lost.`,
+          `${from} is reachable but has not acknowledged every entry, so the leader resends in case messages were lost.`,
         ),
       ]
-    : [rule('§6.2', `${from} still follows.`)]
+    : [rule('§6.2', `${from} still follows this leader.`)]
 }

@@ -2,8 +2,8 @@ import { rule, type Rule, type Step } from './rule.ts'
 import { rulesOfLeadersCommit, rulesOfMessage } from './rules-of-messages.ts'
 
 const APPLY =
-  'While commitIndex > lastApplied: the next entries go to the state machine, in the order of the log.'
-const ANSWER = 'Only after this does the leader answer their clients.'
+  'While commitIndex > lastApplied, the next entries are applied to the state machine in log order.'
+const ANSWER = 'Only then does the leader respond to the clients.'
 
 /** The rules that a step followed, the most general first. */
 export function rulesOf(step: Step): Rule[] {
@@ -14,8 +14,8 @@ export function rulesOf(step: Step): Rule[] {
       rule(
         '§6.4',
         step.after.role !== 'leader'
-          ? "The leader's read index is applied here: the read is served from this server's own state."
-          : 'A majority still follows, and what was committed when the read came is applied: it is served, without an entry in the log.',
+          ? "This server has applied the leader's read index, so it serves the read from its own state."
+          : 'A majority still follows the leader, and everything committed when the read arrived is applied, so the read is served without a log entry.',
       ),
     )
   }
@@ -23,13 +23,13 @@ export function rulesOf(step: Step): Rule[] {
     const who =
       input.type === 'readIndex'
         ? 'Without a leader, or far behind it, a server cannot get a read index in time'
-        : 'The leader has changed or is silent, or this server lags'
-    rules.push(rule('§6.4', `${who}: the read is refused, and its client told to ask elsewhere.`))
+        : 'The leader has changed or is not responding, or this server is lagging'
+    rules.push(rule('§6.4', `${who}: the read is refused, and the client is told to try another server.`))
   }
   if (output.fetches.length > 0)
-    rules.push(rule('§5', 'Old entries are no longer in memory: they are read from disk.'))
+    rules.push(rule('§5', 'Old entries are no longer in memory, so they are read from disk.'))
   if (output.snapshots.length > 0)
-    rules.push(rule('§5', 'What the follower lacks is no longer in the log: it is sent a snapshot.'))
+    rules.push(rule('§5', 'The entries that the follower needs are no longer in the log, so it is sent a snapshot.'))
   return rules
 }
 
@@ -44,23 +44,23 @@ function rulesOfInput(step: Step): Rule[] {
       return [
         rule(
           '§3.4',
-          'The link to the leader broke: the election time-out is not sat out, and the voters campaign by turns.',
+          'The connection to the leader was lost, so the voters campaign in turn without waiting for the election timeout.',
         ),
       ]
     case 'alive':
       return [
-        rule('§3.4', 'Part of a long message is here: who sends it lives, and nobody stands for election.'),
+        rule('§3.4', 'Part of a long message has arrived, so its sender is alive and no election starts.'),
       ]
     case 'reconfigure':
       return [
-        rule('§4.1', 'A change of members is an entry of the log. It counts as soon as it is appended.'),
+        rule('§4.1', 'A membership change is a log entry. It takes effect as soon as it is appended.'),
       ]
     case 'propose':
       return step.output.proposed === undefined
         ? [
             rule(
               '§6.2',
-              'Only the leader appends what clients want, unless it hands over: others refuse, and name the leader they know.',
+              'Only the leader appends client commands, and not during a leadership transfer. Other servers refuse and name the leader if they know it.',
             ),
           ]
         : [
@@ -68,27 +68,27 @@ function rulesOfInput(step: Step): Rule[] {
               '§3.5',
               'The leader appends the command to its own log and sends it to the others. Nothing is committed yet.',
             ),
-            rule('§10.2.1', 'It writes to its own disk at the same time.'),
+            rule('§10.2.1', 'It writes to its own disk in parallel.'),
           ]
     case 'tellCommit':
       return [
         rule(
           '§3.5',
-          'Nothing is left to append: heartbeats tell the followers what is committed since the last message.',
+          'There is nothing left to append, so heartbeats notify the followers of newly committed entries.',
         ),
       ]
     case 'committed':
       return [
         rule(
           '§3.5',
-          "The leader's commitIndex counts only as far as this log is known to match the leader's.",
+          "The leader's commitIndex applies only as far as this log is known to match the leader's.",
         ),
       ]
     case 'transferLeadership':
       return [
         rule(
           '§3.10',
-          'The leader takes no more commands. Once another has its whole log, it tells that one to campaign.',
+          'The leader stops accepting commands. Once the target has its whole log, the leader tells it to campaign.',
         ),
       ]
     case 'readIndex':
@@ -101,7 +101,7 @@ function rulesOfInput(step: Step): Rule[] {
     case 'compact':
     case 'snapshotSent':
       return [
-        rule('§5', 'A snapshot of the state stands for all entries up to it, and the log begins behind it.'),
+        rule('§5', 'A snapshot replaces all entries up to its index, and the log starts after it.'),
       ]
     case 'fetched':
       return []
@@ -113,16 +113,16 @@ function rulesOfTick({ before, output, after }: Step): Rule[] {
     return [
       rule(
         '§6.2',
-        'A leader that has heard of no majority for an election time-out steps down: it could commit nothing (CheckQuorum).',
+        'A leader that has not heard from a majority for an election timeout steps down, because it cannot commit anything (CheckQuorum).',
       ),
     ]
   }
   if (after.role === 'preCandidate' && output.messages.length > 0) {
     return [
-      rule('§3.4', 'An election time-out without a word from a leader: stand for election.'),
+      rule('§3.4', 'The election timeout passed with no message from a leader: start an election.'),
       rule(
         '§9.6',
-        'But ask first whether a majority would vote for it; the term stays as it is meanwhile (PreVote).',
+        'But first check whether a majority would vote for it, without incrementing the term (PreVote).',
       ),
     ]
   }
@@ -131,7 +131,7 @@ function rulesOfTick({ before, output, after }: Step): Rule[] {
     ? [
         rule(
           '§3.4',
-          'The leader sends heartbeats, so that nobody else stands for election. They bring commitIndex along.',
+          'The leader sends heartbeats so that no other server starts an election. They also carry commitIndex.',
         ),
       ]
     : []
@@ -159,7 +159,7 @@ function rulesOfRead({ after, output }: Step): Rule[] {
     return [
       rule(
         '§6.4',
-        `It notes commitIndex ${after.commitIndex} and asks a majority whether it still leads: a leader of the past would answer with the past.`,
+        `It records commitIndex ${after.commitIndex} and confirms with a majority that it is still the leader, because a deposed leader would return stale data.`,
       ),
     ]
   }
@@ -167,7 +167,7 @@ function rulesOfRead({ after, output }: Step): Rule[] {
   return [
     rule(
       '§6.4',
-      "The read waits: for the commit of the term's no-op, or for the round of heartbeats that is under way.",
+      "The read waits for the term's no-op to commit, or for the current round of heartbeats.",
     ),
   ]
 }
@@ -178,29 +178,29 @@ function rulesOfPersisted(step: Step): Rule[] {
     return [
       rule(
         '§3.4',
-        'Its own vote is on disk and is a majority: it leads, and begins its term with a no-op (§3.6.2).',
+        'Its own vote is on disk and forms a majority, so it becomes leader and starts its term with a no-op (§3.6.2).',
       ),
     ]
   }
   if (before?.role === 'candidate')
-    return [rule('§3.8', 'Its term and its own vote are on disk: now it may ask for the votes of others.')]
-  if (after.role !== 'leader') return [rule('§3.8', 'It is on disk: answers that waited for it leave now.')]
+    return [rule('§3.8', 'Its term and its own vote are on disk, so it can now request votes.')]
+  if (after.role !== 'leader') return [rule('§3.8', 'The write is on disk, so the replies that were waiting for it are sent.')]
   return [rule('§10.2.1', "The leader's own disk counts like any other."), ...rulesOfLeadersCommit(step)]
 }
 
 const OF_COMMANDS: Readonly<Record<string, Rule>> = {
-  crash: rule('§3.8', 'currentTerm, votedFor and the log survive a crash; all else is forgotten.'),
-  restart: rule('§3.8', 'It begins as a follower, with what its disk has. commitIndex is learnt anew.'),
-  hold: rule('§3.8', 'Its disk stands still: what it would promise waits.'),
+  crash: rule('§3.8', 'currentTerm, votedFor, and the log survive a crash; everything else is lost.'),
+  restart: rule('§3.8', 'It starts as a follower with the state on its disk, and must learn commitIndex again.'),
+  hold: rule('§3.8', 'Its disk is stalled, so any message that depends on a write has to wait.'),
   drop: rule(
     '§3.1',
-    'The network may lose, repeat, delay and reorder messages; nothing that is safe depends on it.',
+    'The network may drop, duplicate, delay, and reorder messages; safety does not depend on it.',
   ),
   isolate: rule(
     '§3.1',
-    'Messages to it and from it are lost from now on. The others cannot tell that from a crash.',
+    'Messages to and from it are dropped from now on. To the others, this looks like a crash.',
   ),
-  cut: rule('§3.1', 'Messages between these two are lost from now on.'),
+  cut: rule('§3.1', 'Messages between these two servers are dropped from now on.'),
 }
 
 /** The rule beside what the script itself does, rather than a server. */

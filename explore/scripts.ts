@@ -51,8 +51,8 @@ export function findScript(named: string, directory: string): ScriptFile {
     return { name: basename(named, EXTENSION), text: readFileSync(resolve(directory, named), 'utf8') }
   } catch (error) {
     const code = error instanceof Error && 'code' in error ? String(error.code) : ''
-    const several = begun.length > 1 ? `, and several begin so: ${begun.join(', ')}` : ''
-    const why = code === 'ENOENT' ? 'there is no such script or file' : `it cannot be read (${code})`
+    const several = begun.length > 1 ? `, and the prefix is ambiguous: ${begun.join(', ')}` : ''
+    const why = code === 'ENOENT' ? 'no such script or file' : `the file cannot be read (${code})`
     throw new ScriptError(`${why}${several}. Without a name, \`npm run explore\` lists the scripts.`, {
       cause: error,
     })

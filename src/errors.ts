@@ -322,7 +322,7 @@ export class OlderCopyError extends StopError {
   readonly finding: string
 
   constructor(finding: string, options: OlderCopyOptions = {}) {
-    super(`${finding} \`balsa recover --data DIR\` says what can be done.`, options)
+    super(`${finding} Run \`balsa recover --data DIR\` to see what to do.`, options)
     this.finding = finding
     this.leftBehind = options.leftBehind ?? false
   }

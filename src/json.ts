@@ -14,7 +14,7 @@ export function parseJson(text: string, line = 1): unknown {
   for (const { 1: half, index } of text.matchAll(ESCAPE)) {
     if (half === undefined) continue
     const at = line + text.slice(0, index).split('\n').length - 1
-    throw new TextError(`line ${at} has \\${half}, half of a surrogate pair, which stands for no character`)
+    throw new TextError(`line ${at} contains \\${half}, an unpaired surrogate, which is not a valid character`)
   }
   return value
 }

@@ -87,13 +87,13 @@ export function conditionOf({ reachable, health }: { reachable: boolean; health:
 /** The advice for each trouble of a single node. Commands stand in back-ticks. */
 export const CURES: Readonly<Partial<Record<Condition, string>>> = Object.freeze({
   unreachable:
-    'Look at the log of a node that does not answer, and start it again. If it is gone for good, replace it: see `balsa help members`.',
+    'Check the log of each unreachable node, and restart it. If it is permanently lost, replace it: see `balsa help members`.',
   alarm:
-    'Write a backup, and keep the data directories of all nodes. `balsa recover --data DIR` checks that of a stopped node, and says what can be repaired.',
+    'Take a backup, and keep the data directories of all nodes. Run `balsa recover --data DIR` on a stopped node to see what can be repaired.',
   'disk low':
-    'Free space or enlarge the disk. `balsa status --disk` shows what takes it, and `balsa compact` deletes old history.',
+    'Free space or expand the disk. `balsa status --disk` shows disk usage, and `balsa compact` deletes old history.',
   'memory low':
-    'Delete keys, run `balsa compact`, or restart the node that has too little memory with a higher limit.',
+    'Delete keys, run `balsa compact`, or restart the affected node with a higher memory limit.',
 })
 
 /** A node's own account of the replication: a part of its status. */
@@ -141,9 +141,9 @@ export function summaryOf(cluster: {
 }): string {
   const { leader, term, nodes } = cluster
   const reachable = nodes.filter((node) => node.reachable).length
-  const count = `${reachable} of ${nodes.length} nodes answer`
-  if (leader) return `${leader} leads in term ${term}; ${count}.`
-  return `There is no leader; ${count}. A majority of the nodes must run and reach each other.`
+  const count = `${reachable} of ${nodes.length} nodes reachable`
+  if (leader) return `${leader} is the leader in term ${term}; ${count}.`
+  return `There is no leader; ${count}. A majority of the nodes must be running and able to reach each other.`
 }
 
 /** Something that needs an operator's attention. */
@@ -183,7 +183,7 @@ export function problemsOf(cluster: ClusterHealth): Problem[] {
       if (warning !== '') problems.push({ kind: 'certificate', node: id, message: `${warning}.` })
   }
   for (const { endpoint, nodeId, clusterName } of cluster.strayEndpoints ?? []) {
-    const message = `${endpoint} leads to another cluster (${nodeId} of "${clusterName}"): correct the endpoints.`
+    const message = `${endpoint} belongs to another cluster (${nodeId} of "${clusterName}"): check the endpoints.`
     problems.push({ kind: 'stray endpoint', message })
   }
   const archive = archiveOf(cluster)
@@ -295,9 +295,9 @@ export function followInWords({
   error,
   stopped,
 }: FollowProgress): string {
-  const what = prefix === '' ? source : `${JSON.stringify(prefix)} of ${source}`
+  const what = prefix === '' ? source : `prefix ${JSON.stringify(prefix)} on ${source}`
   const lag =
-    sourceRevision === 0 ? 'no news from there yet' : `at most ${(lagMs / 1000).toFixed(1)} s behind`
+    sourceRevision === 0 ? 'no updates from the source yet' : `at most ${(lagMs / 1000).toFixed(1)} s behind`
   const progress = copying ? 'the copy is incomplete' : `revision ${revision}, ${lag}`
   return `Read-only, following ${what}: ${progress}.${error && ` ${stopped ? 'Stopped' : 'Stalled'}: ${error}`}`
 }

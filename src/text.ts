@@ -44,7 +44,7 @@ export class TextReader {
 
   #decode(bytes: Uint8Array, isLast: boolean): string {
     this.#encoding ??= encodingOf(bytes)
-    if (this.#encoding === 'utf-32') throw new TextError('line 1 is in UTF-32: save the text as UTF-8')
+    if (this.#encoding === 'utf-32') throw new TextError('line 1 is UTF-32, which is not supported: convert the input to UTF-8')
     const text = this.#encoding === 'utf-8' ? this.#narrow(bytes, isLast) : this.#widened(bytes, isLast)
     for (let at = text.indexOf('\n'); at >= 0; at = text.indexOf('\n', at + 1)) this.#line++
     const isFirst = !this.#hasBegun
@@ -60,7 +60,7 @@ export class TextReader {
     for (let from = 0, line = this.#line; ; line++) {
       const next = whole.indexOf('\n', from) + 1 || whole.length
       if (!isUtf8(whole.subarray(from, next)))
-        throw new TextError(`line ${line} is not UTF-8, but perhaps Windows-1252: save the text as UTF-8`)
+        throw new TextError(`line ${line} is not UTF-8 (possibly Windows-1252): convert the input to UTF-8`)
       from = next
     }
   }
@@ -71,7 +71,7 @@ export class TextReader {
     try {
       return this.#wide.decode(bytes, { stream: !isLast })
     } catch {
-      throw new TextError(`line ${this.#line} or a later one is damaged UTF-16: save the text as UTF-8`)
+      throw new TextError(`line ${this.#line} or later contains invalid UTF-16: convert the input to UTF-8`)
     }
   }
 }

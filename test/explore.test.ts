@@ -213,8 +213,8 @@ describe('explore: keys', () => {
 describe('explore: scripts that make no sense', () => {
   it('are refused with the line and what to do', () => {
     const cases: [string, RegExp][] = [
-      ['', /nothing happens in it.*"> "/],
-      ['# only a comment', /nothing happens in it/],
+      ['', /the script has no commands.*"> "/],
+      ['# only a comment', /the script has no commands/],
       ['> cluster 3\ntick n1', /line 2 .*"tick n1".*Comments begin with "#"/],
       ['> tick n1', /line 1, `tick n1`: there is no cluster yet/],
       ['> cluster three', /line 1, .*whole number from 1 on, and is three/],
@@ -234,7 +234,7 @@ describe('explore: scripts that make no sense', () => {
     assert.equal(findScript('chapter-2', ROOT).name, 'chapter-2-election')
     assert.equal(findScript('03-replication.golden', ROOT).name, '03-replication')
     assert.equal(findScript('test/raft/golden/03-replication.golden', ROOT).name, '03-replication')
-    assert.throws(() => findScript('chapter', ROOT), /several begin so: chapter-1-key-value, chapter-2/)
+    assert.throws(() => findScript('chapter', ROOT), /the prefix is ambiguous: chapter-1-key-value, chapter-2/)
     assert.throws(() => findScript('nowhere', ROOT), /no such script or file.*lists the scripts/)
     assert.throws(() => findScript('test', ROOT), /cannot be read \(EISDIR\)/)
   })
@@ -276,7 +276,7 @@ describe('npm run explore', { concurrency: true }, () => {
     writeFileSync(path, '> cluster 3\n> dance n1\n')
     const [missing, malformed] = await Promise.all([explore('nowhere'), explore(path)])
     assert.deepEqual([missing.code, malformed.code], [2, 2])
-    assert.match(missing.stderr, /^nowhere: there is no such script or file/)
+    assert.match(missing.stderr, /^nowhere: no such script or file/)
     assert.match(malformed.stderr, /line 2, `dance n1`: there is no command dance/)
     assert.doesNotMatch(malformed.stderr, /\n +at /, 'no stack trace')
   })

@@ -49,7 +49,7 @@ describe('a text', () => {
     const cases: [Buffer, RegExp][] = [
       [latin, /^line 3 is not UTF-8/],
       [cutOff, /^line 2 is not UTF-8/],
-      [half, /^line \d or a later one is damaged UTF-16/],
+      [half, /^line \d or later contains invalid UTF-16/],
       [Buffer.from('fffe00007b000000', 'hex'), /UTF-32/],
       [Buffer.from('7b0000007d000000', 'hex'), /UTF-32/],
       [Buffer.from('0000feff0000007b', 'hex'), /UTF-32/],
@@ -66,7 +66,7 @@ describe('JSON', () => {
     for (const text of ['"\\ud83d"', '"a\\uDE00b"', '"\\ud83d\\ud83d\\ude00"', '"\\\\\\ud83d"']) {
       assert.throws(() => parseJson(`{\n"a":\n${text}}`, 7), {
         name: 'TextError',
-        message: /^line 9 has \\u[dD]\w{3}, half of a surrogate pair/,
+        message: /^line 9 contains \\u[dD]\w{3}, an unpaired surrogate/,
       })
     }
     assert.throws(() => parseJson('{'), SyntaxError)

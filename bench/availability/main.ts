@@ -19,15 +19,15 @@ interface Options {
 
 await new Command('npm run bench -- availability')
   .description(
-    'How long a cluster does not serve after a fault: the longest time without an acknowledged put.',
+    'Measure downtime after a fault: the longest time without an acknowledged put.',
   )
-  .option('--compose <file...>', 'the compose files of a project that runs; default: a cluster of processes')
-  .option('--dir <dir>', 'the directory of `balsa cluster start --relay`', '.balsa')
-  .option('--times <n>', 'how often each fault is done', '20')
-  .option('--only <text>', 'only faults whose name contains this')
-  .option('--plot <file>', 'writes a picture (SVG)')
-  .option('--title <text>', 'what stands above it', 'Time without service')
-  .option('--json', 'one JSON object a line: the fault, each time in milliseconds, failed puts')
+  .option('--compose <file...>', 'Compose files of a running project (default: a local cluster)')
+  .option('--dir <dir>', 'directory used by `balsa cluster start --relay`', '.balsa')
+  .option('--times <n>', 'number of times to inject each fault', '20')
+  .option('--only <text>', 'run only the faults whose name contains this text')
+  .option('--plot <file>', 'write a plot to this file (SVG)')
+  .option('--title <text>', 'title of the plot', 'Downtime')
+  .option('--json', 'print one JSON object per line: the fault, each downtime in milliseconds, and failed puts')
   .action(availability)
   .parseAsync()
 
@@ -38,7 +38,7 @@ async function availability(options: Options): Promise<void> {
   const rounds = ROUNDS.filter(({ name, needs }) => {
     if (!name.includes(options.only ?? '')) return false
     if (needs === undefined || target.supports.has(needs)) return true
-    console.error(`left out: ${name} (the target does not support it)`)
+    console.error(`skipped: ${name} (not supported by the target)`)
     return false
   })
   const outcomes: Outcome[] = []
@@ -56,7 +56,7 @@ async function availability(options: Options): Promise<void> {
 
 function tableOf(outcomes: readonly Outcome[]): string {
   const table = new Table({
-    head: ['harm', 'times', 'p50 ms', 'p99 ms', 'longest ms', 'failed puts'],
+    head: ['fault', 'runs', 'p50 ms', 'p99 ms', 'max ms', 'failed puts'],
     colAligns: ['left', 'right', 'right', 'right', 'right', 'right'],
     style: { head: [], border: [] },
   })

@@ -36,7 +36,7 @@ export class Prober {
   async acknowledges(count: number, patienceMs = 60_000): Promise<void> {
     const [wanted, deadline] = [this.#times.length + count, performance.now() + patienceMs]
     while (this.#times.length < wanted) {
-      if (performance.now() > deadline) throw new Error(`no service within ${patienceMs} ms`)
+      if (performance.now() > deadline) throw new Error(`the cluster did not recover within ${patienceMs} ms`)
       await new Promise((resolve) => setTimeout(resolve, 5))
     }
   }

@@ -149,7 +149,7 @@ async function allBack(client: BalsaClient): Promise<string> {
       ({ reachable, lastApplied }) => reachable && (lastApplied ?? 0) >= (wanted ?? Infinity),
     )
     if (leader !== null && nodes.length > 0 && back) return leader
-    if (performance.now() > deadline) throw new Error(`not all are back: ${JSON.stringify(nodes)}`)
+    if (performance.now() > deadline) throw new Error(`not all nodes recovered: ${JSON.stringify(nodes)}`)
     await rest(50)
   }
 }

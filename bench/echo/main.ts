@@ -8,7 +8,7 @@ import { readable, spreadOf } from '../statistics.ts'
 import { wholeNumber } from '../values.ts'
 import { Echo, type Cost } from './echo.ts'
 
-const WAYS = { 'grpc-js': 'grpc', 'straight from the stream': 'direct' }
+const WAYS = { 'grpc-js': 'grpc', 'raw HTTP/2 streams': 'direct' }
 
 interface Options {
   readonly seconds: number
@@ -18,11 +18,11 @@ interface Options {
 
 await new Command('npm run bench -- echo')
   .description(
-    'What an empty unary call costs a server, by grpc-js and as Balsa does it, by turns under h2load.',
+    "Compare the cost of an empty unary call in grpc-js and in Balsa's server, using h2load.",
   )
-  .option('--seconds <s>', 'seconds of each measurement', wholeNumber, 5)
-  .option('--in-flight <n>', 'how many calls at a time', wholeNumber, 64)
-  .option('--times <n>', 'how often each is measured', wholeNumber, 3)
+  .option('--seconds <s>', 'duration of each measurement in seconds', wholeNumber, 5)
+  .option('--in-flight <n>', 'number of concurrent calls', wholeNumber, 64)
+  .option('--times <n>', 'number of runs per server', wholeNumber, 3)
   .action(main)
   .parseAsync()
 
@@ -50,7 +50,7 @@ async function main({ seconds, inFlight, times }: Options): Promise<void> {
     await rm(dir, { recursive: true, force: true })
   }
   const table = new Table({
-    head: [`an empty call on Node ${process.version}`, 'calls/s', 'CPU µs/call'],
+    head: [`empty call on Node ${process.version}`, 'calls/s', 'CPU µs/call'],
     colAligns: ['left', 'right', 'right'],
     style: { head: [], border: [] },
   })

@@ -33,7 +33,7 @@ export function addContestant(text: string, earlier: readonly Contestant[] = [])
     const variable = assignmentIn(word)
     if (word.startsWith('--')) nodeFlags.push(word)
     else if (variable) env[variable[0]] = variable[1]
-    else throw new InvalidArgumentError(`"${word}" is neither VARIABLE=value nor a flag of Node.js.`)
+    else throw new InvalidArgumentError(`"${word}" is neither VARIABLE=value nor a Node.js flag.`)
   }
   const cli = join(checkout, 'dist', 'cli', 'main.js')
   if (!existsSync(cli)) {

@@ -71,7 +71,7 @@ export async function duel(
   const began = performance.now()
   const progress = (text: string): void =>
     say(`[${Math.round((performance.now() - began) / 1000)} s] ${text}`)
-  const context = { ...options, dir, scores, signal, say: progress }
+  const context: Context = { ...options, dir, scores, signal, say: progress }
   const systems: System[] = []
   try {
     await measure(context, await startAll(context, systems))

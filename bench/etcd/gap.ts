@@ -24,29 +24,29 @@ export async function silenceOf(harm: Harm, system: System, valueBytes: number):
   const others = system.members().filter(({ id }) => id !== leader.id)
   const clients = others.map(({ address }) => new UnaryClient(address))
   const acknowledgements: Acknowledgement[] = []
-  const loop = { puts: 0, harmedAt: Infinity, afterwards: 0 }
+  const loop = { puts: 0, faultAt: Infinity, putsAfterFault: 0 }
   const value = Buffer.alloc(valueBytes, 'x')
   const put = async (): Promise<void> => {
     const began = performance.now()
     const client = clients[loop.puts++ % clients.length]!
     await client.call(system.put, { key: keyName(loop.puts % 1000), value }, LIMIT_MS)
     acknowledgements.push({ began, ended: performance.now() })
-    if (began > loop.harmedAt) loop.afterwards++
+    if (began > loop.faultAt) loop.putsAfterFault++
   }
   // A put that fails is no service: that is all there is to say about it.
   const timer = setInterval(() => void put().catch(() => undefined), EVERY_MS)
   try {
     await pause(BEFORE_MS)
-    loop.harmedAt = performance.now()
+    loop.faultAt = performance.now()
     if (harm === 'kill') await system.kill(leader)
     else await system.transfer(leader, others[0]!)
-    while (loop.afterwards < AFTERWARDS) {
-      if (performance.now() - loop.harmedAt > LIMIT_MS) {
-        throw new Error(`${system.name} took no puts for a minute after its leader was gone`)
+    while (loop.putsAfterFault < AFTERWARDS) {
+      if (performance.now() - loop.faultAt > LIMIT_MS) {
+        throw new Error(`${system.name} did not recover within a minute of losing its leader`)
       }
       await pause(EVERY_MS)
     }
-    return silence(acknowledgements, loop.harmedAt)
+    return silence(acknowledgements, loop.faultAt)
   } finally {
     clearInterval(timer)
     for (const client of clients) client[Symbol.dispose]()

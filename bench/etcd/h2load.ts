@@ -60,7 +60,7 @@ export function parseSummary(printed: string): Summary {
     /^requests: .* (\d+) done, (\d+) succeeded, (\d+) failed, (\d+) errored, (\d+) timeout$/m.exec(printed)
   const codes = /^status codes: (\d+) 2xx, (\d+) 3xx, (\d+) 4xx, (\d+) 5xx$/m.exec(printed)
   const data = /^traffic: .*\((\d+)\) data$/m.exec(printed)
-  if (!requests || !codes || !data) throw new Error(`h2load did not report as expected:\n${printed}`)
+  if (!requests || !codes || !data) throw new Error(`unexpected output from h2load:\n${printed}`)
   // h2load counts a request under several of them, so that their sum may be too high, but never too low.
   const failed = Math.max(Number(requests[3]), Number(requests[4]) + Number(requests[5]))
   const otherCodes = Number(codes[2]) + Number(codes[3]) + Number(codes[4])
@@ -148,6 +148,6 @@ async function runOne(
     child.once('error', reject)
     child.once('close', resolve)
   })
-  if (code !== 0) throw new Error(`h2load ended with code ${String(code)}:\n${printed}`)
+  if (code !== 0) throw new Error(`h2load exited with code ${String(code)}:\n${printed}`)
   return { summary: parseSummary(printed), answers: parseLog(await readFile(`${file}.log`, 'utf8')) }
 }

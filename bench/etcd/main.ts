@@ -59,40 +59,36 @@ interface Options {
 
 const program = new Command('npm run bench -- etcd')
   .description(
-    'Balsa beside etcd on this machine, three nodes each, alternating. The parts: (a) unary calls, both under ' +
-      "h2load; (b) Balsa's client library, whose calls share messages, against the best that etcd did in (a), whose " +
-      'calls each are a request of their own; (c) the time without service after kill -9 of the leader, or after ' +
-      'a transfer of its leadership; (d) watchers of one prefix at one node; (e) transactions, locks, ranges and events on a ' +
-      'quiet cluster. --duel instead compares etcd, this checkout and other builds in one Markdown table.',
+    'Compare Balsa with etcd on this machine, alternating between two three-node clusters. Parts: ' + "(a) unary calls from h2load; (b) Balsa's client library, which batches calls, against etcd's best " + 'unbatched result in (a); (c) downtime after kill -9 of the leader or a leadership transfer; ' + '(d) watchers of one prefix on one node; (e) transactions, locks, ranges, and events on a quiet ' + 'cluster. --duel instead compares etcd, this checkout, and other builds in one Markdown table.',
   )
-  .option('--parts <list>', `which of ${PARTS.join(', ')}`, listOf(oneOf<Part>(PARTS)), [...PARTS])
+  .option('--parts <list>', `parts to run: ${PARTS.join(', ')}`, listOf(oneOf<Part>(PARTS)), [...PARTS])
   .option(
     '--ops <list>',
-    `which of put, get, range (${RANGE_KEYS} keys), all linearizable`,
+    `operations to measure: put, get, range (${RANGE_KEYS} keys); all are linearizable`,
     listOf(oneOf<Op>(['put', 'get', 'range'])),
     ['put', 'get'],
   )
-  .option('--in-flight <list>', 'how many operations at a time', listOf(wholeNumber), [1, 16, 64, 256, 1024])
-  .option('--pairs <n>', 'how many times each is measured, on fresh clusters each time', wholeNumber, 5)
-  .option('--keys <n>', 'how many keys', wholeNumber, 100_000)
-  .option('--value-bytes <n>', 'bytes of a value', wholeNumber, 256)
-  .option('--warm-up <s>', 'seconds before each measurement', wholeNumber, 3)
-  .option('--seconds <s>', 'seconds of each measurement', wholeNumber, 10)
+  .option('--in-flight <list>', 'number of concurrent operations', listOf(wholeNumber), [1, 16, 64, 256, 1024])
+  .option('--pairs <n>', 'number of runs per system, each on a fresh cluster', wholeNumber, 5)
+  .option('--keys <n>', 'number of keys', wholeNumber, 100_000)
+  .option('--value-bytes <n>', 'value size in bytes', wholeNumber, 256)
+  .option('--warm-up <s>', 'warm-up before each measurement, in seconds', wholeNumber, 3)
+  .option('--seconds <s>', 'duration of each measurement in seconds', wholeNumber, 10)
   .option(
     '--api <name>',
-    "the API by which Balsa is asked in (a) and (d): balsa, or etcd's",
+    'API used to call Balsa in (a) and (d): balsa or etcd',
     oneOf<Api>(['balsa', 'etcd']),
     'balsa',
   )
-  .option('--harm <kind>', 'what is done to the leader in (c): kill, transfer', oneOf<Harm>(HARMS), 'kill')
-  .option('--times <n>', 'how many times it is done', wholeNumber, 20)
-  .option('--watchers <n>', 'how many watchers', wholeNumber, 1000)
-  .option('--processes <n>', 'h2load processes: one connection and one random key each', wholeNumber, 4)
-  .option('--base-port <port>', "Balsa's lowest port, or the next that are free", wholeNumber, 21_001)
-  .option('--etcd-base-port <port>', "etcd's lowest port, or the next that are free", wholeNumber, 23_790)
-  .option('--dir <folder>', 'where both put their data: on a disk, not in memory', tmpdir())
-  .option('--plot <file>', 'a picture of the throughput besides (SVG)')
-  .option('--json', 'one JSON object instead of tables')
+  .option('--harm <kind>', 'fault to inject at the leader in (c): kill or transfer', oneOf<Harm>(HARMS), 'kill')
+  .option('--times <n>', 'number of times to inject the fault', wholeNumber, 20)
+  .option('--watchers <n>', 'number of watchers', wholeNumber, 1000)
+  .option('--processes <n>', 'number of h2load processes, each with one connection and one random key', wholeNumber, 4)
+  .option('--base-port <port>', 'first port to try for Balsa', wholeNumber, 21_001)
+  .option('--etcd-base-port <port>', 'first port to try for etcd', wholeNumber, 23_790)
+  .option('--dir <dir>', 'data directory for both systems; must be on disk, not in memory', tmpdir())
+  .option('--plot <file>', 'also write a throughput plot to this file (SVG)')
+  .option('--json', 'print one JSON object instead of tables')
   .option(
     '--duel [list]',
     'run the duel, or some of its parts: cold and warm (quiet puts and gets), serial (one put at a time), load ' +
@@ -104,10 +100,10 @@ const program = new Command('npm run bench -- etcd')
     'add a built checkout to the duel, as "[LABEL=]DIRECTORY [VARIABLE=value]... [--node-flag]..." (repeatable)',
     addContestant,
   )
-  .option('--roles <list>', 'the nodes that the duel calls', listOf(oneOf<Role>(ROLES)), [...ROLES])
-  .option('--wait <s>', "seconds from the start to the duel's cold calls", wholeNumber, 60)
+  .option('--roles <list>', 'roles of the nodes that the duel calls', listOf(oneOf<Role>(ROLES)), [...ROLES])
+  .option('--wait <s>', "seconds to wait between startup and the duel's cold calls", wholeNumber, 60)
   .option('--rounds <n>', "timed calls per cell of the duel's quiet rows", wholeNumber, 60)
-  .option('--warm-calls <n>', "puts, and as many gets, before the duel's warm calls", wholeNumber, 2000)
+  .option('--warm-calls <n>', "number of puts, and of gets, before the duel's warm calls", wholeNumber, 2000)
   .action((options: Options) => main(options, duelOf(options)))
 
 await program.parseAsync()
@@ -157,7 +153,7 @@ async function main(options: Options, duelOptions: DuelOptions | undefined): Pro
   } catch (error) {
     // What was measured until then is printed, and both clusters have ended.
     if (!interruption.signal.aborted) {
-      say(`ended early: ${error instanceof Error ? error.message : String(error)}`)
+      say(`aborted: ${error instanceof Error ? error.message : String(error)}`)
       process.exitCode = 1
     }
   }
@@ -190,7 +186,7 @@ async function measure(options: Options, results: Results, signal: AbortSignal):
     })
   }
   for (let pair = 1; pair <= (options.parts.includes('e') ? options.pairs : 0); pair++) {
-    say(`a quiet cluster, pair ${pair} of ${options.pairs}`)
+    say(`quiet cluster, pair ${pair} of ${options.pairs}`)
     await withBoth({ ...options, keys: 0 }, async (etcd, balsa) => {
       for (const system of [etcd, balsa]) {
         await fill(system, options.keys, options.valueBytes)
@@ -210,7 +206,7 @@ async function measure(options: Options, results: Results, signal: AbortSignal):
         signal.throwIfAborted()
         figures.push(Math.round(await silenceOf(options.harm, system, options.valueBytes)))
         say(
-          `${options.harm} ${time} of ${options.times}: ${system.name} ${figures.at(-1)!} ms without service`,
+          `${options.harm} ${time} of ${options.times}: ${system.name} ${figures.at(-1)!} ms of downtime`,
         )
       }
     }
@@ -283,8 +279,7 @@ async function print(
   if (runs.length > 0) {
     console.log(ratioTable(ratios))
     console.log(
-      "unary: both under h2load, pair by pair. library: Balsa's client library, whose calls share messages, in\n" +
-        'the best that etcd did with single requests in any pair: that compares coalesced with single requests.\n',
+      "unary: both under h2load, compared pair by pair. library: Balsa's client library, which batches\n" + "calls, divided by etcd's best unary result in any pair, so batched versus individual requests.\n",
     )
     console.log(runTable(runs))
   }

@@ -73,7 +73,7 @@ export async function unaryRun(
     // An answer that only says what went wrong is 200 for HTTP, and has no body.
     const values = { put: 0, get: 1, range: RANGE_KEYS }[op]
     if (result.dataBytes < result.acknowledged * values * options.valueBytes) {
-      throw new Error(`${system.name} answered a ${op} without all values`)
+      throw new Error(`${system.name} returned incomplete responses to ${op} requests`)
     }
     return result
   })
@@ -146,7 +146,7 @@ async function observed(
   // What was under way at the end may have been applied, but is not counted: so many at most, and no more.
   const most = what.op === 'put' ? acknowledged + errors + what.inFlight : 0
   if (grown < (what.op === 'put' ? acknowledged : 0) || grown > most) {
-    throw new Error(`${system.name}: ${acknowledged} ${what.op}s acknowledged, the revision grew by ${grown}`)
+    throw new Error(`${system.name}: ${acknowledged} ${what.op}s acknowledged, but the revision grew by ${grown}`)
   }
   const cpu = before && after ? ((after.cpuMs - before.cpuMs) * 1000) / acknowledged : undefined
   return {

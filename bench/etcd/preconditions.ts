@@ -28,18 +28,17 @@ export async function missing(
 export function installation(absent: readonly (keyof typeof PROGRAMS)[]): string {
   const command = `sudo apt-get install ${absent.map((program) => PROGRAMS[program].debian).join(' ')}`
   const service = absent.includes('etcd')
-    ? '\nDebian starts an etcd of its own as a service; `sudo systemctl disable --now etcd` ends it.'
+    ? '\nDebian starts etcd as a service; stop it with `sudo systemctl disable --now etcd`.'
     : ''
   return (
-    `This needs ${absent.join(' and ')}, which it does not install by itself. On Debian or Ubuntu:\n` +
-    `  ${command}${service}`
+    `This benchmark requires ${absent.join(' and ')}. To install on Debian or Ubuntu:\n` + `  ${command}${service}`
   )
 }
 
 async function inMemory(dir: string): Promise<string | undefined> {
   const memory = IN_MEMORY.get((await statfs(dir)).type)
   if (memory !== undefined) {
-    return `${dir} is in memory (${memory}), where no fsync costs anything. Name a folder on a disk with --dir.`
+    return `${dir} is in memory (${memory}), where fsync costs nothing. Use --dir to choose a directory on disk.`
   }
   return undefined
 }

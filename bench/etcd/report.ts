@@ -53,8 +53,8 @@ export function ratioTable(ratios: readonly Ratio[]): string {
     'operation',
     'in flight',
     'balsa ÷ etcd',
-    'least',
-    'most',
+    'min',
+    'max',
     'pairs',
   ])
   for (const { load, op, inFlight, median, min, max, count } of ratios) {
@@ -69,7 +69,7 @@ export function runTable(runs: readonly Run[]): string {
     ['system', 'load', 'operation', 'in flight', 'ops/s', 'p50 ms', 'p99 ms', 'errors'].concat(
       'leader CPU µs/op',
       'leader MB',
-      'its own',
+      'excl. files',
     ),
   )
   const groups = new Map<string, Run[]>()
@@ -110,8 +110,8 @@ export function throughputPlot(runs: readonly Run[]): string {
       })
       return { name, points }
     })
-    const axes = { x: 'in flight', y: 'a second', logarithmicX: true }
-    return linePlot(lines, { title: `${op}s a second`, ...axes })
+    const axes = { x: 'in flight', y: 'ops/s', logarithmicX: true }
+    return linePlot(lines, { title: `${op}s per second`, ...axes })
   })
   return stacked(plots)
 }
@@ -122,7 +122,7 @@ function nameOf({ system, load }: Run): string {
 
 /** Time without service, one row for each system. */
 export function silenceTable(harm: Harm, silences: Silences): string {
-  const table = newTable([`without service: ${harm}`, 'p50 ms', 'p99 ms', 'least', 'most', 'times'])
+  const table = newTable([`downtime: ${harm}`, 'p50 ms', 'p99 ms', 'min', 'max', 'runs'])
   for (const [system, figures] of Object.entries(silences)) {
     if (figures.length === 0) continue
     const { median, min, max, count } = spreadOf(figures)
@@ -142,12 +142,12 @@ export function watchTable(results: readonly WatchBenchResult[]): string {
     ...[each.putP50, each.putP50WithoutWatchers, each.kilobytesPerWatcher],
   ]
   const table = newTable([
-    'watchers of',
+    'watchers',
     'events/s',
     'lag p50 ms',
     'p99 ms',
     'put p50 ms',
-    'without',
+    'no watchers',
     'KB each',
   ])
   for (const system of new Set(results.map((result) => result.system))) {
@@ -161,7 +161,7 @@ export function watchTable(results: readonly WatchBenchResult[]): string {
 /** Single calls on a quiet cluster, one row each, and the leader's memory. Medians over the pairs. */
 export function quietTable(results: readonly QuietResult[]): string {
   const systems = [...new Set(results.map(({ system }) => system))]
-  const table = newTable(['a quiet cluster', ...systems.flatMap((system) => [system, 'p95'])])
+  const table = newTable(['quiet cluster', ...systems.flatMap((system) => [system, 'p95'])])
   const median = (system: string, pick: (result: QuietResult) => number): string =>
     readable(spreadOf(results.filter((result) => result.system === system).map(pick)).median)
   for (const name of Object.keys(results[0]!.calls)) {

@@ -82,7 +82,7 @@ export async function fill(system: System, keys: number, valueBytes: number): Pr
 export async function eventually<T>(attempt: () => Promise<T | undefined>, limitMs = 60_000): Promise<T> {
   const deadline = performance.now() + limitMs
   for (;;) {
-    let problem: unknown = new Error('there was no answer in time')
+    let problem: unknown = new Error('timed out waiting for a result')
     try {
       const answer = await attempt()
       if (answer !== undefined) return answer

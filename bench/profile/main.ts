@@ -29,24 +29,24 @@ interface Options {
 
 const program = new Command('npm run bench -- profile')
   .description(
-    "What the leader's JavaScript does under load: a .cpuprofile, and its functions by their own time.",
+    'Profile the leader under load: write a .cpuprofile and list its functions by self time.',
   )
   .option('--op <name>', `put, get, or range (${RANGE_KEYS} keys)`, oneOf<Op>(['put', 'get', 'range']), 'put')
-  .option('--unary', 'unary calls under h2load instead of the client library')
-  .option('--in-flight <n>', 'how many operations at a time', wholeNumber, 256)
-  .option('--keys <n>', 'how many keys', wholeNumber, 100_000)
-  .option('--value-bytes <n>', 'bytes of a value', wholeNumber, 256)
-  .option('--warm-up <s>', 'seconds before the profile', wholeNumber, 3)
-  .option('--seconds <s>', 'seconds of the profile', wholeNumber, 10)
-  .option('--top <n>', 'how many functions are printed', wholeNumber, 30)
+  .option('--unary', 'use unary calls from h2load instead of the client library')
+  .option('--in-flight <n>', 'number of concurrent operations', wholeNumber, 256)
+  .option('--keys <n>', 'number of keys', wholeNumber, 100_000)
+  .option('--value-bytes <n>', 'value size in bytes', wholeNumber, 256)
+  .option('--warm-up <s>', 'warm-up before profiling, in seconds', wholeNumber, 3)
+  .option('--seconds <s>', 'duration of the profile in seconds', wholeNumber, 10)
+  .option('--top <n>', 'number of functions to print', wholeNumber, 30)
   .option(
     '--base-port <port>',
-    'the lowest port of the cluster, or the next that are free',
+    'first port to try for the cluster',
     wholeNumber,
     21_001,
   )
-  .option('--out <file>', 'where the profile is left', '.cache/profile/leader.cpuprofile')
-  .option('--json', 'one JSON object instead of a table')
+  .option('--out <file>', 'output file for the profile', '.cache/profile/leader.cpuprofile')
+  .option('--json', 'print one JSON object instead of a table')
   .action(profile)
 
 await program.parseAsync()
@@ -82,7 +82,7 @@ async function profile(options: Options): Promise<void> {
     await mkdir(dirname(options.out), { recursive: true })
     await copyFile(file, options.out)
     if ((await cluster.leader()).id !== leader.id)
-      throw new Error('the leader changed: the profile is of a follower')
+      throw new Error('the leader changed while it was being profiled: run it again')
     print(options, opsPerSecond, JSON.parse(await readFile(file, 'utf8')) as CpuProfile)
   } finally {
     await rm(dir, { recursive: true, force: true })
@@ -119,7 +119,7 @@ function print(options: Options, opsPerSecond: number, profile: CpuProfile): voi
   const top = selfTimes(profile).slice(0, options.top)
   if (options.json) return console.log(JSON.stringify({ op: options.op, opsPerSecond, top }))
   const table = new Table({
-    head: ['own time, ms', '%', 'function', 'where'],
+    head: ['self time (ms)', '%', 'function', 'location'],
     colAligns: ['right', 'right', 'left', 'left'],
     style: { head: [], border: [], compact: true },
   })
@@ -128,8 +128,8 @@ function print(options: Options, opsPerSecond: number, profile: CpuProfile): voi
   }
   console.log(table.toString())
   console.log(
-    `${options.op} at ${options.inFlight} in flight, ${opsPerSecond.toLocaleString('en-US')} a second with the profiler on. ` +
-      'Shares are of the main thread while it was not idle.\n' +
-      `The profile is in ${options.out}: open it in Chrome's DevTools (Performance) or in https://speedscope.app`,
+    `${options.op} at ${options.inFlight} in flight, ${opsPerSecond.toLocaleString('en-US')} per second with the profiler on. ` +
+      'Percentages are of non-idle time on the main thread.\n' +
+      `Wrote the profile to ${options.out}. Open it in Chrome DevTools (Performance) or at https://speedscope.app`,
   )
 }

@@ -32,7 +32,7 @@ export const KNOWN: readonly Known[] = [
   },
   {
     name: 'a transaction that deletes to the end of the keys, and puts one of them',
-    reason: 'etcd wants no key to be changed twice, but does not notice this',
+    reason: 'etcd forbids changing a key twice, but misses this case',
     example: [
       txn({
         success: [{ request_delete_range: { key: 'a', range_end: '\0' } }, { request_put: { key: 'a' } }],
@@ -41,7 +41,7 @@ export const KNOWN: readonly Known[] = [
   },
   {
     name: 'two nested transactions, one of which puts what the other deletes',
-    reason: 'etcd wants no key to be changed twice, but does not notice this',
+    reason: 'etcd forbids changing a key twice, but misses this case',
     example: [
       txn({
         success: [
@@ -63,12 +63,12 @@ export const KNOWN: readonly Known[] = [
   },
   {
     name: 'a key of more than 64 KiB',
-    reason: 'it is refused',
+    reason: 'Balsa refuses it',
     example: [put('k'.repeat(65_537))],
   },
   {
     name: 'a lease with a negative id',
-    reason: 'it is refused',
+    reason: 'Balsa refuses it',
     example: [{ method: 'Lease.LeaseGrant', fields: { ID: -5, TTL: 600 } }],
   },
   {

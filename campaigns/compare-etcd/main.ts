@@ -19,18 +19,18 @@ interface Flags {
 function whole(text: string): number {
   const number = Number(text)
   if (text.trim() === '' || !Number.isSafeInteger(number) || number < 0)
-    throw new InvalidArgumentError('It must be a whole number.')
+    throw new InvalidArgumentError('Must be a non-negative integer.')
   return number
 }
 
 const program = new Command('npm run campaign -- compare-etcd')
   .description(
-    "Asks a new node of Balsa and a new etcd the same by etcd's API, and compares answers and events.",
+    'Sends the same etcd API requests to a fresh Balsa node and a fresh etcd, and compares responses and events.',
   )
-  .option('--seed <seed>', 'the first seed', whole, 1)
-  .option('--seeds <count>', 'how many seeds, each with new stores', whole, 20)
-  .option('--steps <count>', 'how many requests are drawn from a seed', whole, 200)
-  .option('--only <steps>', 'only these steps of the first seed, such as 3,17', (text) =>
+  .option('--seed <seed>', 'first seed', whole, 1)
+  .option('--seeds <count>', 'number of seeds, each run on fresh stores', whole, 20)
+  .option('--steps <count>', 'number of requests per seed', whole, 200)
+  .option('--only <steps>', 'run only these steps of the first seed, such as 3,17', (text) =>
     text.split(',').map(whole),
   )
 const { seed: first, seeds, steps, only } = program.parse().opts<Flags>()
@@ -69,9 +69,9 @@ function problemWithEtcd(): string | undefined {
     const version = execFileSync(PROGRAMS.etcd.file, ['--version'], { encoding: 'utf8' }).split('\n')[0]!
     return version.includes(` ${RELEASE}.`)
       ? undefined
-      : `this needs etcd ${RELEASE}, not "${version}". ${way}`
+      : `etcd ${RELEASE} is required, but found "${version}". ${way}`
   } catch {
-    return `there is no etcd (${PROGRAMS.etcd.file}). ${way}`
+    return `etcd not found (${PROGRAMS.etcd.file}). ${way}`
   }
 }
 
@@ -104,7 +104,7 @@ async function checkSeed(seed: number): Promise<void> {
   }
   counts.failed++
   console.log(`\nfailed: compare-etcd: seed ${seed}\n${toldDifference(difference)}`)
-  console.log('Looking for the requests that it takes …')
+  console.log('Minimizing the requests…')
   const needed = await fewest(numbers, async (fewer) => {
     const tried = await run(seed, fewer)
     if (tried.difference === undefined) return false
@@ -113,7 +113,7 @@ async function checkSeed(seed: number): Promise<void> {
   })
   console.log(asked.map((request) => `  ${toldRequest(request)}`).join('\n'))
   console.log(toldDifference(difference))
-  console.log(`again: npm run campaign -- compare-etcd --seed ${seed} --only ${needed.join(',')}`)
+  console.log(`to reproduce: npm run campaign -- compare-etcd --seed ${seed} --only ${needed.join(',')}`)
 }
 
 /** A known difference must still be there, so that the list says how things are. */
@@ -132,5 +132,5 @@ async function checkKnown({ name, reason, example }: Known): Promise<void> {
   counts.failed++
   console.log(`\nfailed: compare-etcd: ${name}`)
   if (early !== undefined) console.log(toldDifference(early))
-  else console.log('  This difference is gone: take it out of campaigns/compare-etcd/known.ts')
+  else console.log('  This difference no longer occurs: remove it from campaigns/compare-etcd/known.ts')
 }

@@ -48,7 +48,7 @@ export class Store implements Disposable {
 /** The answer; or, in its place, why there is none. */
 async function within(answer: Promise<Fields>): Promise<Fields> {
   const isHere = new AbortController()
-  const late = setTimeout(PATIENCE_MS, { failed: `no answer in ${PATIENCE_MS / 1000} s` }, isHere)
+  const late = setTimeout(PATIENCE_MS, { failed: `no response in ${PATIENCE_MS / 1000} s` }, isHere)
   try {
     return await Promise.race([answer, late])
   } catch (error) {

@@ -25,7 +25,7 @@ export const etcd3AtFollower: Suite = {
     await using cluster = await TestCluster.start({ nodes: 3, ...ETCD_TIMES })
     const leader = await cluster.leader()
     await tryClient(cluster.othersThan(leader.id)[0]!, checks)
-    assert.equal((await cluster.leader()).id, leader.id, 'the leader has changed meanwhile')
+    assert.equal((await cluster.leader()).id, leader.id, 'the leader changed during the test')
   },
 }
 
@@ -38,7 +38,7 @@ async function tryClient({ clientAddress }: TestNode, checks: Checks): Promise<v
       await client.delete().all()
       const late = new AbortController()
       const lateness = setTimeout(10_000, undefined, { signal: late.signal })
-      const failure = lateness.then(() => assert.fail('it took more than ten seconds'))
+      const failure = lateness.then(() => assert.fail('timed out after ten seconds'))
       await Promise.race([attempt(), failure]).finally(() => late.abort())
     })
   await tryReads(client, check)

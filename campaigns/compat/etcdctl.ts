@@ -14,7 +14,7 @@ export const etcdctl: Suite = {
   needs: 'Go; 2 minutes, and some more the first time',
   isLong: true,
   known: {
-    'get l1 --keys-only -w json': 'it shows the lease, which etcd 3.7 lost',
+    'get l1 --keys-only -w json': 'Balsa shows the lease, which etcd 3.7 omits by mistake',
   },
   run: compareSessions,
 }

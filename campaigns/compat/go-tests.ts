@@ -28,7 +28,7 @@ export async function runGoTests(checks: Checks, tests: GoTests): Promise<void> 
   /** What went wrong, by the names of tests; undefined for those that have passed. */
   const results = new Map<string, string | undefined>()
   const skipped = new Set<string>()
-  console.log(`${basename(tests.program)} tells its results at its end`)
+  console.log(`${basename(tests.program)} reports its results when it finishes`)
   for (let isUnfinished = true; isUnfinished;) {
     const open = new Set<string>()
     const before = results.size
@@ -46,7 +46,7 @@ export async function runGoTests(checks: Checks, tests: GoTests): Promise<void> 
       if (event === 'PASS') results.set(name, undefined)
       if (event === 'FAIL') results.set(name, reasonIn(output.slice(0, index)))
     }
-    for (const name of open) results.set(name, `it ended the test program\n${output.slice(-SHOWN)}`)
+    for (const name of open) results.set(name, `crashed the test binary\n${output.slice(-SHOWN)}`)
     isUnfinished = open.size > 0 || (hasLeaked && results.size > before)
   }
   for (const [name, problem] of results) {
@@ -55,7 +55,7 @@ export async function runGoTests(checks: Checks, tests: GoTests): Promise<void> 
     const isAlone = problem !== undefined && parts.every(([, problem]) => problem === undefined)
     if (parts.length === 0 || isAlone) checks.report(name, problem)
   }
-  if (skipped.size > 0) console.log(`${skipped.size} tests have left themselves out`)
+  if (skipped.size > 0) console.log(`${skipped.size} tests skipped themselves`)
 }
 
 /** What was printed since the last test ended, from a failed assertion on if there is one. */

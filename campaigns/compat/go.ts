@@ -12,7 +12,7 @@ const BUILD_MS = 30 * 60_000
 
 /** Runs Go in a folder. It keeps what it has built, so that only the first time takes minutes. */
 export async function go(folder: string, ...args: readonly string[]): Promise<string> {
-  if (!(await isThere('go', 'version'))) throw new Missing('there is no Go')
+  if (!(await isThere('go', 'version'))) throw new Missing('Go is not installed')
   const flags = `${process.env.GOFLAGS ?? ''} -mod=mod -buildvcs=false`
   return run('go', args, { cwd: folder, env: { GOFLAGS: flags, GOBIN: folder }, timeoutMs: BUILD_MS })
 }
@@ -65,6 +65,6 @@ function fetched(what: string, fetching: Promise<string>): Promise<string> {
   return fetching.catch((error: unknown) => {
     throw error instanceof Missing
       ? error
-      : new Missing(`${what} cannot be fetched: ${(error as Error).message}`)
+      : new Missing(`cannot fetch ${what}: ${(error as Error).message}`)
   })
 }

@@ -22,10 +22,10 @@ const SUITES: readonly Suite[] = [
 const names = SUITES.map(({ name }) => name).join(', ')
 const program = new Command('npm run campaign -- compat')
   .description(
-    'Programs that were written for etcd, tests of others, proxies, Prometheus and MinIO, against fresh nodes.',
+    'Runs etcd clients, third-party test suites, proxies, Prometheus and MinIO against fresh nodes.',
   )
-  .argument('[suites...]', `some of ${names}; default: those that take less than two minutes`)
-  .option('--all', 'all of them')
+  .argument('[suites...]', `any of ${names}; default: those that take less than two minutes`)
+  .option('--all', 'run all suites')
   .addHelpText(
     'after',
     `\nThey need:\n${SUITES.map(({ name, needs }) => `  ${name.padEnd(11)} ${needs}`).join('\n')}`,
@@ -33,7 +33,7 @@ const program = new Command('npm run campaign -- compat')
 program.parse()
 const { all = false } = program.opts<{ all?: boolean }>()
 const unknown = program.args.find((arg) => !SUITES.some(({ name }) => name === arg))
-if (unknown !== undefined) program.error(`there is no suite ${unknown}, but ${names}`)
+if (unknown !== undefined) program.error(`unknown suite ${unknown}; choose from ${names}`)
 const chosen = SUITES.filter(({ name, isLong }) =>
   program.args.length > 0 ? program.args.includes(name) : all || isLong !== true,
 )
@@ -47,7 +47,7 @@ for (const { name, known, run } of chosen) {
   const checks = new Checks(known)
   try {
     await run(checks)
-    if (checks.passed + checks.failed === 0) checks.report(name, 'nothing was tried')
+    if (checks.passed + checks.failed === 0) checks.report(name, 'no checks ran')
   } catch (error) {
     if (error instanceof Missing) {
       console.log(`######## SKIPPED: ${name}: ${error.message} ########`)

@@ -83,7 +83,7 @@ async function checkArchive(checks: Checks, server: Minio): Promise<void> {
     console.log(`      ${lags.join(', ')} ms, of ${LAG_MS} promised`)
   })
   for (const victim of ['the leader', 'a follower']) {
-    await checks.check(`goes on when ${victim} is killed`, async () => {
+    await checks.check(`continues when ${victim} is killed`, async () => {
       await setTimeout(randomInt(LAG_MS))
       const leader = await cluster.leader()
       const node = victim === 'the leader' ? leader : cluster.othersThan(leader.id)[randomInt(2)]!

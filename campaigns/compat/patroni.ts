@@ -97,7 +97,7 @@ interface Programs {
 
 async function install(): Promise<Programs> {
   const postgres = postgresFolder()
-  if (postgres === undefined) throw new Missing('there is no PostgreSQL server')
+  if (postgres === undefined) throw new Missing('the PostgreSQL server is not installed')
   const isRoot = process.getuid?.() === 0
   const id = async (flag: string): Promise<number> => Number(await run('id', [flag, 'postgres']))
   const user = isRoot
@@ -107,7 +107,7 @@ async function install(): Promise<Programs> {
       )
     : undefined
   if (isRoot && user === undefined)
-    throw new Missing('root needs a user called postgres to run PostgreSQL as')
+    throw new Missing('running as root requires a user named postgres')
 
   const folder = temporaryFolder()
   if (user !== undefined) chownSync(folder, user.uid, user.gid)
@@ -118,7 +118,7 @@ async function install(): Promise<Programs> {
     (text) => text.trim(),
     () => undefined,
   )
-  if (python === undefined) throw new Missing('there is no python3')
+  if (python === undefined) throw new Missing('python3 is not installed')
   await installPackages(packages, PACKAGES, python)
   return { postgres, python, packages, user, folder }
 }

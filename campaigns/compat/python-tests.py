@@ -1,8 +1,8 @@
-"""Runs tests of a Python client of etcd against a store, and prints a line of JSON for each.
+"""Runs a Python etcd client's tests against a store, and prints one JSON line per test.
 
     python-tests.py PORT CLASS PART PARTS LEFT_OUT...
 
-PORT is that of a store on the loopback address. CLASS is the full name of the class with the tests, of which this process
+PORT is the store's loopback port. CLASS is the fully qualified name of the test class, of which this process
 runs the given PART.
 """
 

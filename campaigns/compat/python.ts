@@ -48,7 +48,7 @@ const TESTS_MS = 5 * 60_000
 const RUNNER = fileURLToPath(new URL('python-tests.py', import.meta.url))
 
 async function runTests(checks: Checks, { packages, tests, leftOut = [] }: PythonTests): Promise<void> {
-  if (!(await isThere('python3', '--version'))) throw new Missing('there is no python3')
+  if (!(await isThere('python3', '--version'))) throw new Missing('python3 is not installed')
   const folder = join(temporaryFolder(), 'packages')
   await installPackages(folder, packages)
   await using balsa = await startNode()
@@ -84,6 +84,6 @@ export async function installPackages(
       timeoutMs: INSTALL_MS,
     })
   } catch (error) {
-    throw new Missing(`${packages[0]} cannot be installed: ${(error as Error).message}`)
+    throw new Missing(`cannot install ${packages[0]}: ${(error as Error).message}`)
   }
 }

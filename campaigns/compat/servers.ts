@@ -9,11 +9,11 @@ import { Missing } from './suite.ts'
 /** Finds a program, or installs it from conda-forge. @param version the argument that makes it print its version */
 export async function programOf(name: string, version: string, condaPackage = name): Promise<string> {
   if (await isThere(name, version)) return name
-  if (!(await isThere('micromamba', '--version'))) throw new Missing(`there is no ${name}`)
+  if (!(await isThere('micromamba', '--version'))) throw new Missing(`${name} is not installed`)
   const folder = temporaryFolder()
   const install = ['create', '--yes', '--quiet', '--prefix', folder, '--channel', 'conda-forge', condaPackage]
   await run('micromamba', install, { timeoutMs: INSTALL_MS }).catch((error: Error) => {
-    throw new Missing(`${name} cannot be installed: ${error.message}`)
+    throw new Missing(`cannot install ${name}: ${error.message}`)
   })
   return join(folder, 'bin', name)
 }

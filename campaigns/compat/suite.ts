@@ -48,7 +48,7 @@ export class Checks {
       console.log(`ok    ${name}`)
     } else {
       this.failed++
-      console.log(`failed: ${name}: ${problem ?? `it works now, so it is no known difference: ${reason}`}`)
+      console.log(`failed: ${name}: ${problem ?? `passes now, so remove the known difference: ${reason}`}`)
     }
   }
 }

@@ -132,8 +132,8 @@ export async function runCampaign({ dir, seconds, seed, say }: CampaignOptions):
       failures: [...failures, ...deaths],
     }
     summarize(seen, say)
-    const ofParticipants = `${participants.kills} kills and ${participants.pauses} pauses of participants`
-    say(`${cluster.faults} faults of nodes, ${ofParticipants}, ${mirrors.comparisons} comparisons of mirrors`)
+    const ofParticipants = `${participants.kills} participant kills, ${participants.pauses} participant pauses`
+    say(`${cluster.faults} node faults, ${ofParticipants}, ${mirrors.comparisons} mirror comparisons`)
     return judge(seen)
   } finally {
     clearInterval(look)
@@ -177,8 +177,8 @@ function summarize(seen: Seen, say: (line: string) => void): void {
     Math.max(0, ...longestWaits(seen, during).values()),
   )
   say(`${changes.reduce((sum, count) => sum + count, 0)} changes delivered to ${watches.length} watches`)
-  say(`${grants} grants, ${refusals.length} late visits refused, ${observations.length} answers of who leads`)
+  say(`${grants} grants, ${refusals.length} stale accesses refused, ${observations.length} leader observations`)
   say(`${jobs.put.length} jobs, begun ${tenures.length - grants} times`)
-  say(`the longest time without a holder: ${waited} ms; while nothing changed: ${inQuiet} ms`)
-  say(`${[...stalls.values()].flat().length} times that a participant stood still`)
+  say(`longest time without a holder: ${waited} ms; during quiet periods: ${inQuiet} ms`)
+  say(`${[...stalls.values()].flat().length} participant stalls`)
 }

@@ -86,15 +86,15 @@ export class FaultyCluster implements AsyncDisposable {
         })
     }
     await this.#injector.run({ do: 'resume', node: 'all' })
-    await this.#running('a node has ended by itself', this.#injector.expectedToLive)
+    await this.#running('a node exited unexpectedly', this.#injector.expectedToLive)
     await this.#injector.run({ do: 'start', node: 'all' })
-    await this.#running('a node does not come back', nodes)
+    await this.#running('a node did not come back', nodes)
   }
 
   /** Waits until nodes answer. */
   async #running(problem: string, ids: readonly string[]): Promise<void> {
     const isAway = (id: string): boolean => this.#watcher.view(id).role === 'unreachable'
-    await until('nodes to answer', () => !ids.some(isAway), {
+    await until('nodes to respond', () => !ids.some(isAway), {
       patienceMs: RETURN_MS,
       evidence: () => `: ${problem}: ${ids.filter(isAway).join(', ')}`,
     })

@@ -10,17 +10,16 @@ interface Flags {
 function whole(text: string): number {
   const number = Number(text)
   if (!Number.isSafeInteger(number) || number < 1)
-    throw new InvalidArgumentError('It must be a whole number from 1.')
+    throw new InvalidArgumentError('Must be a positive integer.')
   return number
 }
 
 const program = new Command('npm run campaign -- coordination')
   .description(
-    'Watches, mirrors, locks, an election and a job queue, while nodes and their users are killed and paused. ' +
-      'What each of them saw is compared at the end.',
+    'Runs watches, mirrors, locks, an election and a job queue while nodes and clients are killed and paused, ' + 'then compares what each of them observed.',
   )
-  .option('--seconds <seconds>', 'how long there are faults', whole, 45)
-  .option('--seed <seed>', 'draws the same faults', whole, 1)
+  .option('--seconds <seconds>', 'how long to inject faults', whole, 45)
+  .option('--seed <seed>', 'random seed for the faults', whole, 1)
 const { seconds, seed } = program.parse().opts<Flags>()
 
 const dir = temporaryFolder()

@@ -23,7 +23,7 @@ export function staleAnswers(
   let newest = 0
   for (const { from, token } of observations) {
     for (; next < led.length && led[next]!.from < from; next++) newest = Math.max(newest, led[next]!.token!)
-    if (token < newest) problems.push(`leaderOf answered with token ${token}, after token ${newest} had led`)
+    if (token < newest) problems.push(`leaderOf returned token ${token}, after token ${newest} had led`)
     newest = Math.max(newest, token)
   }
   return problems

@@ -97,7 +97,7 @@ export class Participants {
     const running = { name, process, tenures: new Map<number, Tenure>(), isBusy: false }
     process.on('message', (news: News) => this.#hear(running, news))
     process.once('exit', (code, signal) => {
-      if (code !== 0 && signal !== 'SIGKILL') this.deaths.push(`${name} ended with ${signal ?? code}`)
+      if (code !== 0 && signal !== 'SIGKILL') this.deaths.push(`${name} exited with ${signal ?? code}`)
     })
     return running
   }

@@ -39,7 +39,7 @@ export class Subscriber {
   }
 
   get name(): string {
-    const previous = this.#previous ? ', with what was before' : ''
+    const previous = this.#previous ? ', with previous values' : ''
     return `a ${this.#manner} watch of ${JSON.stringify(this.#range)} from ${this.#first}${previous}`
   }
 

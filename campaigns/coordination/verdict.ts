@@ -64,25 +64,25 @@ export function judge(seen: Seen): Check[] {
     const difference = firstDifference(found, expected)
     return difference === undefined ? [] : [`${name}: ${difference}`]
   })
-  const lostJobs = jobs.put.filter((job) => !jobs.done.has(job)).map((job) => `nobody did job ${job}`)
+  const lostJobs = jobs.put.filter((job) => !jobs.done.has(job)).map((job) => `job ${job} was never done`)
   if (jobs.left > 0) lostJobs.push(`${jobs.left} keys are left in the queue`)
   return [
     { name: 'each watch delivers every change once, in order', problems: late },
-    { name: 'mirrors are like scans', problems: seen.differences },
+    { name: 'mirrors match scans', problems: seen.differences },
     {
-      name: 'locks and the election have one holder at a time, with growing tokens',
+      name: 'locks and the election have one holder at a time, with increasing tokens',
       problems: conflicts(
         tenures.filter((tenure) => !isJob(tenure)),
         stalls,
       ),
     },
-    { name: 'leases live as long as somebody renews them', problems: thefts(tenures, stalls) },
+    { name: 'leases stay alive while they are renewed', problems: thefts(tenures, stalls) },
     { name: 'tokens protect registers', problems: [...seen.lostWrites, ...wrongRefusals(seen)] },
-    { name: 'locks and the election go on when a holder dies', problems: longWaits(seen) },
+    { name: 'locks and the election recover when a holder dies', problems: longWaits(seen) },
     { name: 'leaderOf is up to date', problems: staleAnswers(seen.observations, ofElection, stalls) },
     { name: 'each job is done', problems: lostJobs },
-    { name: 'each job is done by one at a time', problems: conflicts(tenures.filter(isJob), stalls) },
-    { name: 'nothing ends by itself, and everything arrives', problems: seen.failures },
+    { name: 'each job has one worker at a time', problems: conflicts(tenures.filter(isJob), stalls) },
+    { name: 'no process exits unexpectedly, and no wait times out', problems: seen.failures },
   ]
 }
 
@@ -111,7 +111,7 @@ function longWaits(seen: Seen): string[] {
   const bound = TTL_MS + LATE_MS + CALLS * callMs
   return [...longestWaits(seen, seen.quiet)]
     .filter(([, ms]) => ms > bound)
-    .map(([resource, ms]) => `nobody had ${resource} for ${ms} ms, although nothing changed`)
+    .map(([resource, ms]) => `${resource} had no holder for ${ms} ms during a quiet period`)
 }
 
 /** Registers may refuse a process that has lost its lock, but not one that has it. */

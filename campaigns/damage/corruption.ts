@@ -162,5 +162,5 @@ function dropMiddle(target: Target, dice: Dice): string | undefined {
   const at = dice.below(bytes.length - 1)
   const count = 1 + dice.below(Math.min(bytes.length - at - 1, 5000))
   replace(target, Buffer.concat([bytes.subarray(0, at), bytes.subarray(at + count)]))
-  return `${count} bytes taken out from byte ${at} of ${bytes.length}`
+  return `${count} bytes removed from byte ${at} of ${bytes.length}`
 }

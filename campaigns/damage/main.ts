@@ -12,18 +12,18 @@ interface Flags {
 function whole(text: string): number {
   const number = Number(text)
   if (!Number.isSafeInteger(number) || number < 0)
-    throw new InvalidArgumentError('It must be a whole number.')
+    throw new InvalidArgumentError('Must be a non-negative integer.')
   return number
 }
 
 const program = new Command('npm run campaign -- damage')
   .description(
-    'Damages files of a data directory at random, and holds what a node makes of it to what was there.',
+    'Randomly damages files in a data directory, and checks that a node either refuses it or reads the original content.',
   )
-  .option('--count <count>', 'how many corruptions', whole, 630)
-  .option('--seed <seed>', 'replays the corruptions of a run', whole, 1)
-  .option('--only <number>', 'only this corruption of them', whole)
-  .option('--verbose', 'tell every outcome')
+  .option('--count <count>', 'number of corruptions', whole, 630)
+  .option('--seed <seed>', 'random seed, to replay a run', whole, 1)
+  .option('--only <number>', 'run only this corruption', whole)
+  .option('--verbose', 'print every outcome')
 const { count, seed, only, verbose } = program.parse().opts<Flags>()
 
 function tell({ number, fileClass, file, what, verdict, detail }: Outcome): void {

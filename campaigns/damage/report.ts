@@ -7,7 +7,7 @@ export function table(outcomes: readonly Outcome[]): string {
     const of = outcomes.filter((outcome) => outcome.fileClass === fileClass)
     return [fileClass, of.length, count(of, 'detected'), count(of, 'harmless'), count(of, 'missed')]
   })
-  return [['class of file', 'corruptions', 'detected', 'harmless', 'missed'], ...rows]
+  return [['file class', 'corruptions', 'detected', 'harmless', 'missed'], ...rows]
     .map(
       ([name, ...numbers]) => String(name).padEnd(14) + numbers.map((n) => String(n).padStart(12)).join(''),
     )

@@ -19,7 +19,7 @@ export async function fullDisk(): Promise<void> {
   let acknowledged = 0
   while (victim.running && acknowledged < 1000) await client.put(`k${acknowledged++}`, value)
   assert.deepEqual(await victim.ended, { code: 6, signal: null }, victim.log.slice(-3000))
-  assert.match(victim.log.slice(-4000), /no space is left/)
+  assert.match(victim.log.slice(-4000), /no space left on device\. Free up/)
   for (let i = 0; i < 20; i++) await client.put(`after${i}`, 'x')
   disk.grow(1024)
   victim.start(small)
@@ -53,5 +53,5 @@ export async function lowSpace(): Promise<void> {
   const [status] = await cluster.statuses()
   assert.match(status!.health, /low on disk space/)
   disk.grow(1024)
-  await cluster.until('writes to go on', () => client.put('again', 'x').catch(() => undefined))
+  await cluster.until('writes to resume', () => client.put('again', 'x').catch(() => undefined))
 }

@@ -20,7 +20,7 @@ const AT_A_TIME = 3
 const NEVER = { '--checkpoint-interval-ms': '3600000' }
 
 const EXIT_CODES: Readonly<Record<InjectedError, number>> = Object.freeze({ EIO: 5, ENOSPC: 6 })
-const WORDS = Object.freeze({ EIO: /Input\/output error|EIO/, ENOSPC: /no space is left/ })
+const WORDS = Object.freeze({ EIO: /Input\/output error|EIO/, ENOSPC: /no space left on device\. Free up/ })
 
 const counts = { passed: 0, failed: 0, skipped: 0 }
 
@@ -149,7 +149,7 @@ async function leaveBehind(cluster: TestCluster): Promise<void> {
   for (let from = 0; from < 2000; from += 500) {
     await client.putMany(Array.from({ length: 500 }, (_, i): [string, Buffer] => [`k${from + i}`, value]))
   }
-  await cluster.until('the log to be cut', async () => {
+  await cluster.until('the log to be trimmed', async () => {
     const statuses = await cluster.statuses()
     const cut = statuses.filter(({ firstIndex }) => (firstIndex ?? 0) > (lastIndex ?? 0) + 1)
     return cut.length === statuses.length || undefined
@@ -173,9 +173,9 @@ async function withFault(
     const end = await within(PATIENCE_MS, ended)
     const struck = (await readFile(output, 'utf8')).split('\n').find((line) => line.includes('INJECTED'))
     if (end === undefined) {
-      assert.fail(struck === undefined ? 'the fault never struck' : `it goes on after ${struck}`)
+      assert.fail(struck === undefined ? 'the fault never triggered' : `the node kept running after ${struck}`)
     }
-    assert.ok(struck !== undefined, `it ended with ${JSON.stringify(end)} before the fault struck`)
+    assert.ok(struck !== undefined, `the node exited with ${JSON.stringify(end)} before the fault triggered`)
     const log = node.log.slice(-4000)
     assert.deepEqual(end, { code: EXIT_CODES[error], signal: null }, `${struck}\n${log}`)
     assert.match(log, WORDS[error])

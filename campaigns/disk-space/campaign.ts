@@ -32,7 +32,7 @@ const NODE_FLAGS = {
   '--log-level': 'warn',
 }
 
-/** The state may take so many times what is needed, and some more for tables that are being written. */
+/** The state may take so many times the live size, plus some more for tables that are being written. */
 const UNDER_LOAD = { times: 3, moreBytes: 64 * MIB }
 const AT_REST = { times: 2, moreBytes: 8 * MIB }
 
@@ -124,7 +124,7 @@ class Run {
         `slowest start ${(slowestStart / 1000).toFixed(1)} s`,
     )
     console.log(
-      `under load: at most ${worst.toFixed(2)} times what is needed, and ${UNDER_LOAD.moreBytes / MIB} MiB`,
+      `under load: at most ${worst.toFixed(2)} times the live size, plus ${UNDER_LOAD.moreBytes / MIB} MiB`,
     )
   }
 
@@ -142,21 +142,21 @@ class Run {
     let found = await this.#disk()
     while (found === undefined || ratio(found, AT_REST) > AT_REST.times) {
       if (performance.now() - began > REST_MS) {
-        this.problems.push(`after a minute at rest: ${found ? inWords(found) : 'no answer'}`)
+        this.problems.push(`after a minute at rest: ${found ? inWords(found) : 'no response'}`)
         break
       }
       await new Promise((resolve) => setTimeout(resolve, SAMPLE_MS))
       found = await this.#disk()
     }
     const seconds = ((performance.now() - began) / 1000).toFixed(1)
-    console.log(`at rest, after ${seconds} s: ${found ? inWords(found) : 'no answer'}`)
+    console.log(`at rest, after ${seconds} s: ${found ? inWords(found) : 'no response'}`)
     let wrong = 0
     for (const [key, values] of this.#expected) {
       const value = (await this.#client.get(key))?.value
       if (value === undefined || !values.some((each) => each.equals(Buffer.from(value).subarray(0, 16))))
         wrong++
     }
-    if (wrong > 0) this.problems.push(`${wrong} keys do not have the value that was acknowledged last`)
+    if (wrong > 0) this.problems.push(`${wrong} keys do not have their last acknowledged value`)
   }
 
   /** Writes until the node refuses that. After deletes and a compaction, it must accept writes again, by itself. */
@@ -185,7 +185,7 @@ class Run {
       const seconds = ((performance.now() - began) / 1000).toFixed(1)
       if (error === undefined) {
         console.log(
-          `full after ${keys.length} MB more; writes again ${seconds} s after deletes and a compaction`,
+          `full after ${keys.length} MB more; writes resumed ${seconds} s after deletes and a compaction`,
         )
         return
       }

@@ -4,30 +4,29 @@ import { measure, type Flags } from './campaign.ts'
 
 function number(text: string): number {
   const value = Number(text)
-  if (!(value > 0)) throw new InvalidArgumentError('It must be a number above 0.')
+  if (!(value > 0)) throw new InvalidArgumentError('Must be a positive number.')
   return value
 }
 
 function count(text: string): number {
   const value = Number(text)
   if (!Number.isSafeInteger(value) || value < 0)
-    throw new InvalidArgumentError('It must be a whole number from 0.')
+    throw new InvalidArgumentError('Must be a non-negative integer.')
   return value
 }
 
 const program = new Command('npm run campaign -- disk-space')
   .description(
-    'Writes far more to a few keys than the disk of a real node can hold, while the node is killed now and then. The ' +
-      'space must come back: under load, at rest, and after writes were refused because the disk was nearly full.',
+    "Writes far more data to a few keys than a real node's disk can hold, killing the node occasionally. Space " + 'must be reclaimed under load, at rest, and after a nearly full disk caused writes to be refused.',
   )
-  .option('--gigabytes <n>', 'how much is written', number, 2)
-  .option('--kills <count>', 'how often the node is killed (kill -9) meanwhile', count, 2)
-  .option('--disk-mib <n>', 'the size of the disk, which is in memory', count, 1024)
-  .option('--seed <seed>', 'which keys are written, how large, and when the kills come', count, 1)
+  .option('--gigabytes <n>', 'amount of data to write', number, 2)
+  .option('--kills <count>', 'number of times to kill the node (kill -9)', count, 2)
+  .option('--disk-mib <n>', 'size of the in-memory disk', count, 1024)
+  .option('--seed <seed>', 'random seed for keys, value sizes and kill times', count, 1)
   .action(async (flags: Flags) => {
     const obstacle = smallDiskObstacle()
     if (obstacle !== undefined) {
-      console.log(`SKIP  space that comes back: ${obstacle}\n0 passed, 0 failed, 1 skipped`)
+      console.log(`SKIP  space reclamation: ${obstacle}\n0 passed, 0 failed, 1 skipped`)
       return
     }
     const problems = await measure(flags)

@@ -62,7 +62,7 @@ async function heardByServer(pieces: readonly Buffer[], how: Hearing): Promise<O
   if (accepted.isClosed && !haveGoAway(pieces)) assert.match(goodbye ?? '', /^[A-Z]\w+: ./)
   accepted.connection.destroy()
   await turn()
-  assert.equal(node.bytes, 0, 'nothing waits any more')
+  assert.equal(node.bytes, 0, 'no bytes remain buffered')
   return { streams: accepted.streams.map(({ events }) => events), goodbye }
 }
 
@@ -135,6 +135,6 @@ function assertFrames(bytes: Buffer): void {
   for (const { type, flags, payload } of framesOf(bytes)) {
     assert.ok(payload.length <= MAX_FRAME_BYTES)
     const isIdle = type === FrameType.Data && payload.length === 0 && (flags & Flag.EndStream) === 0
-    assert.ok(!isIdle, 'a frame with nothing in it')
+    assert.ok(!isIdle, 'unexpected empty frame')
   }
 }

@@ -12,15 +12,15 @@ interface Flags {
 function whole(text: string): number {
   const number = Number(text)
   if (!Number.isSafeInteger(number) || number < 0)
-    throw new InvalidArgumentError('It must be a whole number.')
+    throw new InvalidArgumentError('Must be a non-negative integer.')
   return number
 }
 
 const program = new Command('npm run campaign -- http2')
-  .description('Draws conversations of HTTP/2, most of them with mistakes, and lets a connection hear them.')
-  .option('--seconds <seconds>', 'how long', whole, 60)
-  .option('--seed <seed>', 'the first seed', whole, 1)
-  .option('--only', 'only this seed')
+  .description('Generates random HTTP/2 conversations, most with protocol errors, and feeds them to a connection.')
+  .option('--seconds <seconds>', 'how long to run', whole, 60)
+  .option('--seed <seed>', 'first seed', whole, 1)
+  .option('--only', 'run only this seed')
 const { seconds, seed: first, only } = program.parse().opts<Flags>()
 
 let current = first
@@ -44,7 +44,7 @@ for (; failed < 10 && performance.now() < end; current++) {
 served.stop()
 const count = current - first + (only ? 1 : 0)
 console.log(
-  `seeds ${first} to ${first + count - 1}; repeat one with \`npm run campaign -- http2 --only --seed SEED\``,
+  `seeds ${first} to ${first + count - 1}; replay one with \`npm run campaign -- http2 --only --seed SEED\``,
 )
 console.log(`${count - failed} passed, ${failed} failed, 0 skipped`)
 process.exitCode = failed > 0 ? 1 : 0

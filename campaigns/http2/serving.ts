@@ -62,10 +62,10 @@ export class Served {
     else socket.end()
     const stuck = setTimeout(PATIENCE_MS, 'stuck', { ref: false })
     assert.notEqual(await Promise.race([closed, stuck]), 'stuck', 'the connection stays open')
-    await until('the end of all connections', () => this.#connections.count === 0, {
+    await until('all connections to close', () => this.#connections.count === 0, {
       patienceMs: PATIENCE_MS,
     })
-    assert.equal(this.#backlog.bytes, 0, 'bytes that are left')
+    assert.equal(this.#backlog.bytes, 0, 'leaked bytes')
   }
 }
 

@@ -21,15 +21,15 @@ const duplex = testService['FullDuplexCall'] as MethodDefinition<StreamingReques
 /** What Balsa's own client does with a server of `grpc.testing.TestService`. */
 export const balsaCases: readonly Case[] = Object.freeze([
   onChannel('a large call', largeCall),
-  onChannel('500 calls at once', manyCalls),
+  onChannel('500 concurrent calls', manyCalls),
   onChannel('an error with a special message', specialMessage),
-  onChannel('a method that is not there', missingMethod),
+  onChannel('an unknown method', missingMethod),
   onChannel('a deadline', deadline),
-  onChannel('a cancelled call, and another one on the same connection', cancelledCall),
+  onChannel('a canceled call, and another one on the same connection', cancelledCall),
   { name: 'ping-pong', run: pingPong },
   { name: 'a stream that ends with an error', run: failedStream },
-  { name: 'a cancelled stream', run: cancelledStream },
-  { name: 'a stream of 16 MiB, paused now and then', run: pausedStream },
+  { name: 'a canceled stream', run: cancelledStream },
+  { name: 'a stream of 16 MiB, paused occasionally', run: pausedStream },
 ])
 
 function onChannel(name: string, run: (channel: Channel) => Promise<void>): Case {

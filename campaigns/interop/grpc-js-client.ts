@@ -53,10 +53,10 @@ export const grpcJsCases: readonly Case[] = Object.freeze([
   on('ping-pong', pingPong),
   on('all requests first, then all responses', halfDuplex),
   on('a deadline', deadline),
-  on('a cancelled stream', cancelledStream),
+  on('a canceled stream', cancelledStream),
   on('an error with a special message', specialMessage),
   on('metadata in headers and trailers', echoedMetadata),
-  on('500 calls at once', manyCalls),
+  on('500 concurrent calls', manyCalls),
 ])
 
 function on(name: string, run: (client: TestClient) => Promise<void>, options = {}): Case {

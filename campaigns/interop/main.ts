@@ -11,9 +11,9 @@ import { startGrpcJsServer, startTestServer } from './server.ts'
 
 const { only = '' } = new Command('npm run campaign -- interop')
   .description(
-    'Balsa’s gRPC server and client against those of others. Installs the others, in pinned versions.',
+    "Tests Balsa's gRPC server and client against other implementations, which it installs at pinned versions.",
   )
-  .option('--only <text>', 'only cases whose names contain it')
+  .option('--only <text>', 'run only cases whose names contain this text')
   .parse()
   .opts<{ readonly only?: string }>()
 
@@ -44,7 +44,7 @@ async function tryAll(who: string, cases: readonly Case[], address: string): Pro
     const began = performance.now()
     let timer: NodeJS.Timeout | undefined
     const late = new Promise((_, reject) => {
-      timer = setTimeout(() => reject(new Error(`it took more than ${PATIENCE_MS / 1000} s`)), PATIENCE_MS)
+      timer = setTimeout(() => reject(new Error(`timed out after ${PATIENCE_MS / 1000} s`)), PATIENCE_MS)
     })
     try {
       await Promise.race([run(address), late])
@@ -59,7 +59,7 @@ async function tryAll(who: string, cases: readonly Case[], address: string): Pro
 
 async function withGo(folder: string, address: string): Promise<void> {
   const count = goCases(folder).length + h2specCases(folder).length + balsaCases.length
-  if (!(await isThere('go', 'version'))) return skipped('gRPC in Go, and h2spec', count, 'there is no Go')
+  if (!(await isThere('go', 'version'))) return skipped('gRPC in Go, and h2spec', count, 'Go is not installed')
   await installGoPrograms(folder)
   await tryAll('grpc-go calls Balsa', goCases(folder), address)
   await tryAll('h2spec', h2specCases(folder), address)
@@ -69,13 +69,13 @@ async function withGo(folder: string, address: string): Promise<void> {
 async function withPython(folder: string, address: string): Promise<void> {
   const python = await installGrpcio(join(folder, 'python'))
   if (python !== undefined) await tryAll('grpcio calls Balsa', pythonCases(python), address)
-  else skipped('gRPC in Python', pythonCases('').length, 'python3 cannot make a virtual environment')
+  else skipped('gRPC in Python', pythonCases('').length, 'python3 cannot create a virtual environment')
 }
 
 async function withCurl(address: string): Promise<void> {
   const version = await run('curl', ['--version']).catch(() => '')
   if (version.includes('HTTP2')) await tryAll('curl', curlCases, address)
-  else skipped('curl', curlCases.length, 'there is none that speaks HTTP/2')
+  else skipped('curl', curlCases.length, 'no curl with HTTP/2 support found')
 }
 
 const folder = temporaryFolder()

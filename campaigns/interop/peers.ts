@@ -57,7 +57,7 @@ export function goCases(folder: string): readonly Case[] {
 export function h2specCases(folder: string): readonly Case[] {
   return [
     {
-      name: `${H2SPEC_TESTS} tests of HTTP/2`,
+      name: `${H2SPEC_TESTS} HTTP/2 tests`,
       async run(address) {
         const [host, port] = split(address)
         const output = await run(join(folder, 'h2spec'), ['-h', host, '-p', port, '-o', '2'])

@@ -35,7 +35,7 @@ export async function withGoServer(program: string, use: (address: string) => Pr
   const ended = once(server, 'exit')
   try {
     await until(`${program} to listen`, () => {
-      if (server.exitCode !== null) throw new Error(`${program} ended with ${server.exitCode}`)
+      if (server.exitCode !== null) throw new Error(`${program} exited with ${server.exitCode}`)
       return accepts(port!)
     })
     await use(`127.0.0.1:${port}`)

@@ -30,8 +30,8 @@ function number(least: number, most = Infinity): (text: string) => number {
   return (text) => {
     const value = Number(text)
     if (!(value >= least && value <= most) || text.trim() === '') {
-      const bound = most === Infinity ? `from ${least}` : `from ${least} to ${most}`
-      throw new InvalidArgumentError(`Give a number ${bound}.`)
+      const bound = most === Infinity ? `of at least ${least}` : `from ${least} to ${most}`
+      throw new InvalidArgumentError(`Must be a number ${bound}.`)
     }
     return value
   }
@@ -39,29 +39,28 @@ function number(least: number, most = Infinity): (text: string) => number {
 
 const program = new Command('npm run campaign -- maelstrom')
   .description(
-    'nodes as Maelstrom runs them, in a network that delays, loses and partitions: reads, writes and cas on registers ' +
-      'must be linearizable, transactions on lists strictly serializable, and both answered',
+    'Runs nodes as Maelstrom does, on a network with delays, loss and partitions. Register reads, writes and cas ' + 'must be linearizable, list transactions must be strictly serializable, and enough operations must complete.',
   )
   .addOption(
-    new Option('-w, --workload <name>', 'what the clients do').choices(WORKLOAD_NAMES).default('lin-kv'),
+    new Option('-w, --workload <name>', 'client workload').choices(WORKLOAD_NAMES).default('lin-kv'),
   )
-  .option('--nodes <count>', 'how many nodes', number(1), 5)
-  .option('--concurrency <count>', 'how many clients, each with one request at a time', number(1), 20)
-  .option('--rate <hz>', 'requests a second, of all clients together', number(0.1), 100)
-  .option('--latency <ms>', 'of a message between nodes, on average', number(0), 5)
-  .addOption(new Option('--latency-dist <name>', 'how it varies').choices(LATENCIES).default('exponential'))
-  .option('--loss <share>', 'the part of the messages between nodes that get lost', number(0, 1), 0)
-  .addOption(new Option('--nemesis <name>', 'what goes wrong').choices(['partition']))
-  .option('--nemesis-interval <s>', 'the time between one change of it and the next', number(0.1), 5)
-  .option('--time-limit <s>', 'how long there is load', number(0.1), 60)
-  .option('--seed <seed>', 'latencies, losses, partitions and requests', number(0), 1)
-  .option('--runs <count>', 'so many runs, each with the next seed', number(1), 1)
-  .option('--least-ok <percent>', 'fewer answered operations than this are a failure', number(0, 100), 60)
+  .option('--nodes <count>', 'number of nodes', number(1), 5)
+  .option('--concurrency <count>', 'number of clients, each with one request at a time', number(1), 20)
+  .option('--rate <hz>', 'requests per second, across all clients', number(0.1), 100)
+  .option('--latency <ms>', 'mean latency between nodes', number(0), 5)
+  .addOption(new Option('--latency-dist <name>', 'latency distribution').choices(LATENCIES).default('exponential'))
+  .option('--loss <share>', 'fraction of messages between nodes to drop', number(0, 1), 0)
+  .addOption(new Option('--nemesis <name>', 'fault to inject').choices(['partition']))
+  .option('--nemesis-interval <s>', 'time between nemesis operations', number(0.1), 5)
+  .option('--time-limit <s>', 'duration of the load', number(0.1), 60)
+  .option('--seed <seed>', 'random seed for latency, loss, partitions and requests', number(0), 1)
+  .option('--runs <count>', 'number of runs, with consecutive seeds', number(1), 1)
+  .option('--least-ok <percent>', 'minimum percentage of operations that must complete', number(0, 100), 60)
   .option('--reads <how>', 'as of `balsa maelstrom`', 'index')
   .option('--heartbeat-ms <ms>', 'as of `balsa maelstrom`')
   .option('--election-ms <ms>', 'as of `balsa maelstrom`')
-  .option('--bin <file>', 'another node than `balsa maelstrom`')
-  .option('--history <file>', 'write the last history; `balsa check` reads that of lin-kv')
+  .option('--bin <file>', 'node program to run instead of `balsa maelstrom`')
+  .option('--history <file>', 'write the last history; `balsa check` can read lin-kv histories')
   .action(main)
 
 await program.parseAsync()

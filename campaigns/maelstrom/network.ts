@@ -51,7 +51,7 @@ export class Network {
     const client = this.#clients.get(dest)
     if (client !== undefined) return client(envelope)
     const node = this.#nodes.get(dest)
-    if (node === undefined) throw new Error(`${src} sends to ${dest}, which is not there`)
+    if (node === undefined) throw new Error(`${src} sent a message to unknown destination ${dest}`)
     if (this.#clients.has(src)) return node(envelope)
     this.sent++
     const { dice, loss } = this.#options

@@ -83,7 +83,7 @@ export async function runWorkbench(options: WorkbenchOptions): Promise<Report> {
   try {
     if (await initialize(ids, network, problems)) {
       // A node answers its init before there is a leader. A short run could be over before the first election.
-      if (!(await load.firstAnswer(INIT_MS))) problems.push('the cluster answers no request')
+      if (!(await load.firstAnswer(INIT_MS))) problems.push('the cluster completed no request')
       const stopNemesis = startNemesis(options, ids, network, partitions)
       await load.run(options.durationMs)
       stopNemesis()
@@ -94,11 +94,11 @@ export async function runWorkbench(options: WorkbenchOptions): Promise<Report> {
   } finally {
     const codes = await Promise.all(nodes.map((node) => node.close()))
     codes.forEach((code, index) => {
-      if (code !== 0) problems.push(`${ids[index]} ended with ${code ?? 'a signal'}`)
+      if (code !== 0) problems.push(`${ids[index]} exited with ${code ?? 'a signal'}`)
     })
   }
   for (const { id, strayLines } of nodes) {
-    if (strayLines.length > 0) problems.push(`${id} wrote what is no message: ${strayLines[0]}`)
+    if (strayLines.length > 0) problems.push(`${id} wrote a line that is not a message: ${strayLines[0]}`)
   }
   const wrong = clients.reduce((sum, client) => sum + client.wrongReplies, 0)
   if (wrong > 0) problems.push(`${wrong} requests got more than one reply, or replies had no request`)
@@ -127,7 +127,7 @@ async function initialize(ids: readonly string[], network: Network, problems: st
   )
   replies.forEach((reply, index) => {
     if (reply?.type !== 'init_ok')
-      problems.push(`${ids[index]} answers its init with ${JSON.stringify(reply)}`)
+      problems.push(`${ids[index]} replied to init with ${JSON.stringify(reply)}`)
   })
   return problems.length === 0
 }

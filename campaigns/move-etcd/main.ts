@@ -22,11 +22,11 @@ const {
   steps,
 } = new Command('npm run campaign -- move-etcd')
   .description(
-    'Moves random histories from etcd to Balsa by a snapshot and by following, through an archive, and back. Compares after each move.',
+    'Migrates random histories from etcd to Balsa by snapshot and by standby, through an archive, and back. ' + 'Compares the contents after each step.',
   )
-  .option('--seed <seed>', 'the first seed', whole, 1)
-  .option('--seeds <count>', 'how many seeds, each with new stores', whole, 10)
-  .option('--steps <count>', 'the most requests to each store', whole, 150)
+  .option('--seed <seed>', 'first seed', whole, 1)
+  .option('--seeds <count>', 'number of seeds, each run on fresh stores', whole, 10)
+  .option('--steps <count>', 'maximum number of requests per store', whole, 150)
   .parse()
   .opts<{ seed: number; seeds: number; steps: number }>()
 
@@ -64,7 +64,7 @@ async function checkSeed(seed: number): Promise<void> {
   } catch (error) {
     counts.failed++
     console.log(`\nfailed: move-etcd: seed ${seed}\n${(error as Error).stack}`)
-    console.log(`again: npm run campaign -- move-etcd --seed ${seed} --seeds 1 --steps ${steps}`)
+    console.log(`to reproduce: npm run campaign -- move-etcd --seed ${seed} --seeds 1 --steps ${steps}`)
   } finally {
     await rm(dir, { recursive: true, force: true })
   }

@@ -16,11 +16,11 @@ interface Options {
 const ROOT = dirname(dirname(dirname(fileURLToPath(import.meta.url))))
 
 await new Command('npm run campaign -- mutants')
-  .description('Builds seeded bugs into copies of the source, and sees to it that each is caught.')
-  .option('--only <name…>', 'only mutants whose name contains one of these', split, [])
-  .option('--third <n>', 'the first, second or third third of the table: 1, 2 or 3', third)
-  .option('--jobs <n>', 'how many at a time', wholeNumber, availableParallelism())
-  .option('--list', 'say which mutants there are')
+  .description('Injects known bugs into copies of the source, and checks that each one is caught.')
+  .option('--only <name…>', 'run only mutants whose name contains one of these', split, [])
+  .option('--third <n>', 'run only one third of the table: 1, 2 or 3', third)
+  .option('--jobs <n>', 'number of mutants to run in parallel', wholeNumber, availableParallelism())
+  .option('--list', 'list the mutants')
   .action(main)
   .parseAsync()
 
@@ -46,7 +46,7 @@ async function main(options: Options): Promise<void> {
     process.exitCode = 130
     return
   }
-  console.log('the same tests and seeds on the unchanged source …')
+  console.log('running the same tests and seeds on the unchanged source…')
   const problems: string[] = []
   await workshop.unchanged(verdicts, (problem) => {
     problems.push(problem)
@@ -58,7 +58,7 @@ async function main(options: Options): Promise<void> {
     `unchanged source: ${problems.length === 0 ? 'everything passes' : `${problems.length} failures`}`,
   )
   console.log(`seeds until caught: median ${medianSeeds(verdicts) ?? 'none'}`)
-  console.log(`${((performance.now() - began) / 1000).toFixed(0)} s with ${options.jobs} at a time`)
+  console.log(`${((performance.now() - began) / 1000).toFixed(0)} s with ${options.jobs} jobs`)
   console.log(`mutants: ${verdicts.length}, caught: ${caught.length}`)
   // In the words that .ci/run repeats at its very end.
   for (const problem of problems) console.log(`failed: the unchanged source: ${problem}`)
@@ -73,11 +73,11 @@ function split(list: string): string[] {
 
 function wholeNumber(text: string): number {
   const number = Number(text)
-  if (!Number.isSafeInteger(number) || number < 1) throw new InvalidArgumentError('A whole number from 1 on.')
+  if (!Number.isSafeInteger(number) || number < 1) throw new InvalidArgumentError('Must be a positive integer.')
   return number
 }
 
 function third(text: string): number {
-  if (!['1', '2', '3'].includes(text)) throw new InvalidArgumentError('1, 2 or 3.')
+  if (!['1', '2', '3'].includes(text)) throw new InvalidArgumentError('Must be 1, 2 or 3.')
   return Number(text)
 }

@@ -66,10 +66,10 @@ export class Places {
         const found = mostAlike(search(files, renamed))
         if (found.length === 1) return found[0]!
         if (found.length > 1)
-          throw new Error(`${found.map(({ file }) => file).join(', ')}: fits several times:\n${edit.find}`)
+          throw new Error(`${found.map(({ file }) => file).join(', ')}: matches more than once:\n${edit.find}`)
       }
     }
-    throw new Error(`nothing in src is like this any more, formerly in ${edit.file}:\n${edit.find}`)
+    throw new Error(`no longer matches anything in src, formerly in ${edit.file}:\n${edit.find}`)
   }
 
   #tokensOf(file: string, changed: ReadonlyMap<string, string>): readonly Token[] {

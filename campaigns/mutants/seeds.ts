@@ -15,7 +15,7 @@ const SIMULATION = 'campaigns/mutants/simulation-run.ts'
 
 /** The runners of seeds did not do what they are there for: the tree does not start. */
 export class DoesNotStart extends Error {
-  override readonly name = 'DoesNotStart'
+  override readonly name = 'StartupError'
 }
 
 /**

@@ -8,7 +8,7 @@ import { problemsOf, type Result, tableOf } from './verdict.ts'
 
 function positive(text: string): number {
   const number = Number(text)
-  if (!Number.isFinite(number) || number <= 0) throw new InvalidArgumentError('It must be a positive number.')
+  if (!Number.isFinite(number) || number <= 0) throw new InvalidArgumentError('Must be a positive number.')
   return number
 }
 
@@ -25,7 +25,7 @@ function canCreateCgroups(bytes: number): boolean {
 
 const program = new Command('npm run campaign -- overload')
   .description(
-    'Runs a well-behaved client beside one heavy client after another, on nodes with limited memory.',
+    'Runs a well-behaved client alongside a series of heavy clients, on nodes with limited memory.',
   )
   .option('--etcd', 'run against etcd, on the PATH or in ETCD, and only report', false)
   .option('--only <names>', 'run the scenarios whose names contain one of these, separated by commas')

@@ -48,7 +48,7 @@ export class Calm {
     const outcome = new Outcome(call)
     for (let waits = 0; !outcome.settled && waits < 1000; waits++) this.pass(10)
     if (outcome.error !== undefined) throw outcome.error
-    assert.ok(outcome.settled, 'the call does not end')
+    assert.ok(outcome.settled, 'the call never settled')
     return outcome.value!
   }
 

@@ -28,7 +28,7 @@ export class EntryTree {
     const name = keyOf(index, term)
     const known = this.#byTerm.get(name)
     if (known === undefined) this.#byTerm.set(name, checksum)
-    else if (known !== checksum) this.#broken(`there are two entries ${index} of term ${term}`)
+    else if (known !== checksum) this.#broken(`two different entries have index ${index} and term ${term}`)
     if (before === undefined) this.#broken(`entry ${index} of term ${term} was found, but never written`)
     else this.#entries.set(keyOf(index, checksum), { before, term })
   }

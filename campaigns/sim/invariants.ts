@@ -78,22 +78,22 @@ export class Invariants {
     if (currentTerm < promisedTerm) {
       this.#fail(
         'promises kept',
-        `${id} came back in term ${currentTerm}, after a promise in ${promisedTerm}`,
+        `${id} restarted in term ${currentTerm} after making a promise in term ${promisedTerm}`,
       )
     } else if (currentTerm === promisedTerm && promisedVote !== undefined && votedFor !== promisedVote) {
-      this.#fail('promises kept', `${id} came back without its vote for ${promisedVote} in ${promisedTerm}`)
+      this.#fail('promises kept', `${id} restarted without its vote for ${promisedVote} in term ${promisedTerm}`)
     }
     if (node.durable[promised.index] !== promised.checksum) {
-      this.#fail('promises kept', `${id} came back without entry ${promised.index}, which it acknowledged`)
+      this.#fail('promises kept', `${id} restarted without entry ${promised.index}, which it acknowledged`)
     }
     if (appliedIndex < node.checkpointIndex) {
       this.#fail(
         'checkpoints',
-        `${id} came back at ${appliedIndex}, before checkpoint ${node.checkpointIndex}`,
+        `${id} restarted at entry ${appliedIndex}, before checkpoint ${node.checkpointIndex}`,
       )
     }
     if (appliedIndex > this.committedIndex) {
-      this.#fail('state machine safety', `${id} has applied ${appliedIndex}, which nobody has committed`)
+      this.#fail('state machine safety', `${id} applied entry ${appliedIndex}, which no node has committed`)
     }
     node.configuration =
       found.configurations.at(-1)?.configuration ?? configurationOf([...this.shadows.keys()])
@@ -123,7 +123,7 @@ export class Invariants {
       if (input.type === 'compact' && input.upTo.index > node.checkpointIndex) {
         this.#fail(
           'compaction',
-          `${id} cuts its log at ${input.upTo.index}, its checkpoint is ${node.checkpointIndex}`,
+          `${id} trimmed its log to ${input.upTo.index}, past its checkpoint at ${node.checkpointIndex}`,
         )
       }
       if (
@@ -138,12 +138,12 @@ export class Invariants {
     const entries = output.write?.entries
     if (entries !== undefined && entries.length > 0) this.#written(node, entries, view)
     if (view.lastIndex !== node.log.length - 1) {
-      this.#fail('log', `${id}: its log ends at ${view.lastIndex}, its writes at ${node.log.length - 1}`)
+      this.#fail('log', `${id}: the log ends at ${view.lastIndex}, but its writes end at ${node.log.length - 1}`)
     }
-    if (view.term < node.term) this.#fail('terms', `${id}: the term went back to ${view.term}`)
-    if (view.commitIndex < node.commitIndex) this.#fail('commitIndex', `${id}: commitIndex went back`)
-    if (view.lastApplied < node.lastApplied) this.#fail('lastApplied', `${id}: lastApplied went back`)
-    if (view.lastApplied > view.commitIndex) this.#fail('lastApplied', `${id}: it passed commitIndex`)
+    if (view.term < node.term) this.#fail('terms', `${id}: the term decreased to ${view.term}`)
+    if (view.commitIndex < node.commitIndex) this.#fail('commitIndex', `${id}: commitIndex decreased`)
+    if (view.lastApplied < node.lastApplied) this.#fail('lastApplied', `${id}: lastApplied decreased`)
+    if (view.lastApplied > view.commitIndex) this.#fail('lastApplied', `${id}: lastApplied exceeds commitIndex`)
     if (view.role === 'leader' && (node.role !== 'leader' || node.term !== view.term)) this.#leads(node, view)
     const before = node.commitIndex
     if (view.role !== node.role) {
@@ -170,16 +170,16 @@ export class Invariants {
       const name = `${from} ${term}`
       const before = this.#votes.get(name)
       if (before !== undefined && before !== vote) {
-        this.#fail('one vote a term', `${from} voted for ${before} and for ${vote} in term ${term}`)
+        this.#fail('one vote a term', `${from} voted for both ${before} and ${vote} in term ${term}`)
       }
       this.#votes.set(name, vote)
       const kept = node.durableTerm === term ? node.durableVote === vote : node.durableTerm > term
       if (!kept)
-        this.#fail('promises kept', `${from} votes for ${vote} in ${term} before that is on its disk`)
+        this.#fail('promises kept', `${from} voted for ${vote} in term ${term} before persisting the vote`)
       this.#promises(node, term, vote)
     } else if (type === 'appendReply' && message.success) {
       if (node.durableTerm < term) {
-        this.#fail('promises kept', `${from} acknowledges in term ${term}, which is not on its disk`)
+        this.#fail('promises kept', `${from} acknowledged entries in term ${term} before persisting the term`)
       }
       this.#promises(node, term, undefined)
       this.#acknowledges(node, message.matchIndex)
@@ -206,13 +206,13 @@ export class Invariants {
     const node = this.shadows.get(id)!
     const { index, checksum } = entry
     if (index !== node.machineIndex + 1)
-      this.#fail('apply order', `${id} applies ${index} after ${node.machineIndex}`)
+      this.#fail('apply order', `${id} applied entry ${index} after entry ${node.machineIndex}`)
     node.machineIndex = index
     if (this.#committed[index] !== checksum) {
-      this.#fail('state machine safety', `${id} applies entry ${index}, which is not the committed one`)
+      this.#fail('state machine safety', `${id} applied an entry ${index} that is not the committed one`)
     }
     if (node.durable[index] !== checksum) {
-      this.#fail('apply what is durable', `${id} applies entry ${index}, which is not on its own disk`)
+      this.#fail('apply what is durable', `${id} applied entry ${index}, which is not on its own disk`)
     }
     const outcome = outcomeOf(entry, result)
     const known = this.#applied[index]
@@ -220,9 +220,9 @@ export class Invariants {
       this.#applied[index] = { outcome, hash }
     } else {
       if (known.outcome !== outcome) {
-        this.#fail('state machine safety', `${id} gets ${outcome} of entry ${index}, others ${known.outcome}`)
+        this.#fail('state machine safety', `${id} got ${outcome} for entry ${index}, but other nodes got ${known.outcome}`)
       }
-      if (known.hash !== hash) this.#fail('equal state', `${id} has another state after entry ${index}`)
+      if (known.hash !== hash) this.#fail('equal state', `${id} has a different state after entry ${index}`)
     }
   }
 
@@ -234,24 +234,24 @@ export class Invariants {
     if (this.#committed[index] !== checksum) {
       this.#fail(
         'state machine safety',
-        `${id} takes a snapshot of entry ${index}, which is not the committed one`,
+        `${id} installed a snapshot at an entry ${index} that is not the committed one`,
       )
     }
     if (node.boundaryIndex < index || node.durable[index] !== checksum) {
       this.#fail(
         'one batch makes it count',
-        `${id} puts a snapshot in force before its log on disk begins there`,
+        `${id} installed a snapshot before resetting its log on disk`,
       )
     }
     if (index <= node.machineIndex) {
       this.#fail(
         'state machine safety',
-        `${id} goes back from ${node.machineIndex} to a snapshot of ${index}`,
+        `${id} went back from entry ${node.machineIndex} to a snapshot at ${index}`,
       )
     }
     const known = this.#applied[index]
     if (known !== undefined && known.hash !== hash) {
-      this.#fail('equal state', `${id} has another state after the snapshot of entry ${index}`)
+      this.#fail('equal state', `${id} has a different state after the snapshot at entry ${index}`)
     }
     node.machineIndex = index
   }
@@ -270,12 +270,12 @@ export class Invariants {
     if (index <= node.commitIndex) {
       this.#fail(
         'committed entries stay',
-        `${node.id} goes back to ${index}, committed are ${node.commitIndex}`,
+        `${node.id} reset its log to ${index}, but its commit index is ${node.commitIndex}`,
       )
     }
     if (keepSuffix !== (node.log[index] === checksum)) {
-      const what = keepSuffix ? 'keeps what contradicts' : 'drops what follows'
-      this.#fail('snapshots', `${node.id} ${what} the snapshot of entry ${index}`)
+      const what = keepSuffix ? 'kept entries that conflict with' : 'dropped the entries after'
+      this.#fail('snapshots', `${node.id} ${what} the snapshot at entry ${index}`)
     }
     if (keepSuffix) return
     const before = node.log
@@ -294,7 +294,7 @@ export class Invariants {
     } else if (boundary.index > node.checkpointIndex) {
       this.#fail(
         'compaction',
-        `the log of ${node.id} begins behind ${boundary.index}, its checkpoint is ${node.checkpointIndex}`,
+        `the log of ${node.id} starts after ${boundary.index}, but its checkpoint is at ${node.checkpointIndex}`,
       )
     }
     node.boundaryIndex = boundary.index
@@ -307,7 +307,7 @@ export class Invariants {
       if (lastApplied < needed)
         this.#fail(
           'read index',
-          `${id} serves a read at entry ${lastApplied}, but ${needed} was committed before it`,
+          `${id} served a read at entry ${lastApplied}, but ${needed} was committed before the read`,
         )
       reads.delete(read)
     }
@@ -317,19 +317,19 @@ export class Invariants {
   /** While a lease holds, nobody else can have been elected (§6.4.1). */
   #readUnderLease(id: NodeId, term: Term): void {
     for (const [later, leader] of this.leaders) {
-      if (later > term) this.#fail('leases', `${id} reads under its lease, but ${leader} leads term ${later}`)
+      if (later > term) this.#fail('leases', `${id} served a lease read, but ${leader} leads term ${later}`)
     }
   }
 
   #written(node: Shadow, entries: readonly LogEntry[], view: NodeView): void {
     const first = entries[0]!.index
     if (view.role === 'leader' && first !== node.log.length) {
-      this.#fail('leader append-only', `${node.id} overwrites entry ${first} of ${node.log.length - 1}`)
+      this.#fail('leader append-only', `${node.id} overwrote entry ${first} of ${node.log.length - 1}`)
     }
     if (first <= node.commitIndex) {
       this.#fail(
         'committed entries stay',
-        `${node.id} replaces entry ${first}, committed are ${node.commitIndex}`,
+        `${node.id} replaced entry ${first}, but its commit index is ${node.commitIndex}`,
       )
     }
     if (node.promised.index >= first) {
@@ -339,7 +339,7 @@ export class Invariants {
     node.log.length = first
     for (const entry of entries) {
       if (view.role === 'leader' && entry.term !== view.term) {
-        this.#fail('leader append-only', `${node.id} appends an entry of term ${entry.term} in ${view.term}`)
+        this.#fail('leader append-only', `${node.id} appended an entry of term ${entry.term} in term ${view.term}`)
       }
       this.#tree.add(entry, before)
       node.log.push(entry.checksum)
@@ -351,7 +351,7 @@ export class Invariants {
   #leads(node: Shadow, view: NodeView): void {
     const known = this.leaders.get(view.term)
     if (known !== undefined && known !== node.id) {
-      this.#fail('election safety', `${known} and ${node.id} lead term ${view.term}`)
+      this.#fail('election safety', `${known} and ${node.id} both lead term ${view.term}`)
     }
     this.leaders.set(view.term, node.id)
     // Late votes can make a leader of a term that others have left behind: what they committed it need not have.
@@ -367,13 +367,13 @@ export class Invariants {
     const checksum = node.log[index]!
     const known = this.#committed[index]
     if (known !== undefined) {
-      if (known !== checksum) this.#fail('state machine safety', `${node.id} commits another entry ${index}`)
+      if (known !== checksum) this.#fail('state machine safety', `${node.id} committed a different entry ${index}`)
       return
     }
     const holds = (id: NodeId): boolean => this.shadows.get(id)!.durable[index] === checksum
     if (!canDecide(node.configuration, holds)) {
       const holders = [...this.shadows.keys()].filter(holds).length
-      this.#fail('commit', `${node.id} commits entry ${index}, which ${holders} disks hold`)
+      this.#fail('commit', `${node.id} committed entry ${index}, which is on only ${holders} disks`)
     }
     for (const other of this.shadows.values()) {
       if (other.role === 'leader' && other.term > node.term && other.log[index] !== checksum) {
@@ -390,7 +390,7 @@ export class Invariants {
     if (own !== term) {
       this.#fail(
         'commit',
-        `${id}, which leads term ${term}, commits entry ${commitIndex} of term ${own} by counting`,
+        `${id}, which leads term ${term}, committed entry ${commitIndex} of term ${own} by counting replicas`,
       )
     }
   }
@@ -407,7 +407,7 @@ export class Invariants {
   #acknowledges(node: Shadow, index: LogIndex): void {
     const checksum = node.durable[index]
     if (checksum === undefined) {
-      this.#fail('promises kept', `${node.id} acknowledges entry ${index} before it is on its disk`)
+      this.#fail('promises kept', `${node.id} acknowledged entry ${index} before persisting it`)
     } else if (index > node.promised.index && node.log[index] === checksum) {
       node.promised = { index, checksum }
     }
@@ -423,7 +423,7 @@ export class Invariants {
   /** Whoever has written through a node must find the write there. */
   hasOwnWrite(id: NodeId, written: number, revision: number): void {
     if (written > revision)
-      this.#fail('own writes', `${id} answers with revision ${written}, and has only ${revision}`)
+      this.#fail('own writes', `${id} responded with revision ${written}, but is only at ${revision}`)
   }
 
   #fail(rule: string, what: string): void {

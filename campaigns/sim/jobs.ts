@@ -72,7 +72,7 @@ export async function runAll(
       child.on('error', reject)
       child.on('exit', (code, signal) => {
         clearTimeout(limit)
-        const why = isEndless ? `no end after ${LONGEST_RUN_S} s` : `its process ended: ${signal ?? code}`
+        const why = isEndless ? `timed out after ${LONGEST_RUN_S} s` : `worker exited: ${signal ?? code}`
         if (request !== undefined && (lost === undefined || !(works || isEndless))) {
           reject(new Error(`seed ${request.seed}: ${why}`))
           return

@@ -116,7 +116,7 @@ export class Ledger {
 
   #execute(identity: string, index: number): void {
     if (this.#executed.has(identity))
-      this.#broken('applied once', `write ${identity} is applied again at ${index}`)
+      this.#broken('applied once', `write ${identity} was applied again at entry ${index}`)
     this.#executed.add(identity)
   }
 
@@ -162,7 +162,7 @@ export class Ledger {
       return
     }
     if (revision > this.revision) {
-      this.#broken('acknowledged writes', `${what()}: nobody has applied that revision`)
+      this.#broken('acknowledged writes', `${what()}: no node has applied that revision`)
       return
     }
     const effective = isEffective(asked, answer)
@@ -170,13 +170,13 @@ export class Ledger {
       !(asked.type === 'get' && asked.stale) &&
       (effective ? revision <= seenBefore : revision < seenBefore)
     ) {
-      this.#broken('real-time order', `${what()}: revision ${seenBefore} had been seen before it was asked`)
+      this.#broken('real-time order', `${what()}: revision ${seenBefore} was seen before the request`)
     }
     for (const [key, value] of before.promised) {
       if (!readsNewest(asked, key)) continue
       this.promised.count('awaited by a read')
       if ((this.promised.revisionOf(value) ?? Infinity) > revision)
-        this.#broken('real-time order', `${what()}: the fast write of ${value} was acknowledged before`)
+        this.#broken('real-time order', `${what()}: the fast write of ${value} was acknowledged earlier`)
     }
     const problem = effective ? this.#writeProblem(asked, answer) : this.#readProblem(asked, answer)
     if (problem !== undefined) this.#broken('acknowledged writes', `${what()}: ${problem}`)
@@ -188,13 +188,13 @@ export class Ledger {
     // A scan may last longer than its revision is kept.
     if (asked.type === 'scan') return
     if (code === 'COMPACTED' && !(asked.type === 'get' && (asked.revision ?? Infinity) < this.#compacted))
-      this.#broken('history', `${JSON.stringify(asked)} is refused: ${this.#compacted} can be read`)
+      this.#broken('history', `${JSON.stringify(asked)} was refused, but revision ${this.#compacted} is readable`)
     if (code === 'INVALID_ARGUMENT' && !(asked.type === 'get' && asked.stale))
-      this.#broken('history', `${JSON.stringify(asked)} is in the future, which was seen before`)
+      this.#broken('history', `${JSON.stringify(asked)} was refused as a future revision, but it was already seen`)
     for (const [key, value] of effectsOf(asked)) {
       if (value === undefined) continue
       this.#refused.add(value)
-      if (this.#stored.has(value)) this.#broken('no false failure', `${key} = ${value} was refused, and done`)
+      if (this.#stored.has(value)) this.#broken('no false failure', `${key} = ${value} was refused after being applied`)
     }
   }
 
@@ -221,18 +221,18 @@ export class Ledger {
       // An older deletion is as good as the newest one.
       const isBack = kept !== undefined && found.get(`${kept} ${key}`)!.value !== undefined
       if (base?.value === undefined && isBack)
-        return `${key} is back: it was deleted, and the newest change before is of revision ${kept}`
+        return `deleted key ${key} reappeared: its newest stored change is at revision ${kept}`
       for (const version of versions) {
         const isReadable = version === base ? base.value !== undefined : version.revision > compactedRevision
         if (!isReadable || version.revision > revision) continue
         const change = found.get(`${version.revision} ${key}`)
-        if (change === undefined) return `${key} of revision ${version.revision} is missing`
+        if (change === undefined) return `${key} at revision ${version.revision} is missing`
         const isDeletion = version.value === undefined
         const isSame =
           change.value === version.value &&
           change.createRevision === (isDeletion ? 0 : version.createRevision) &&
           change.version === (isDeletion ? 0 : version.version)
-        if (!isSame) return `${key} of revision ${version.revision} is ${JSON.stringify(change)}`
+        if (!isSame) return `${key} at revision ${version.revision} is ${JSON.stringify(change)}`
       }
     }
     return undefined
@@ -269,7 +269,7 @@ export class Ledger {
       this.#stored.add(version.value)
       this.#seen = Math.max(this.#seen, this.promised.applied(version.value, revision))
       if (this.#refused.has(version.value)) {
-        this.#broken('no false failure', `${name} = ${version.value} had been refused, and is done`)
+        this.#broken('no false failure', `${name} = ${version.value} was applied after being refused`)
       }
     }
     this.leased.changed(name)
@@ -303,7 +303,7 @@ export class Ledger {
       const deleted = this.#deletedAt(asked.prefix, revision)
       const { deleted: told = [], keys: left = [] } = answer
       if (left.length > 0 || told.join() !== deleted.join())
-        return `it deleted ${deleted.join()}, not ${told.join()}; left: ${left.join()}`
+        return `it deleted ${deleted.join()}, not ${told.join()}; remaining: ${left.join()}`
     }
     for (const [key, value] of effectsOf(asked)) {
       const version = this.#versionAt(key, revision)
@@ -313,11 +313,11 @@ export class Ledger {
     }
     if ((asked.type === 'put' && !asked.withoutPrevious) || asked.type === 'delete' || asked.type === 'cas') {
       const problem = this.#difference(asked.key, revision - 1, answer.previous)
-      if (problem !== undefined) return `it replaced something else: ${problem}`
+      if (problem !== undefined) return `wrong previous value: ${problem}`
     }
     if (asked.type !== 'cas' && asked.type !== 'transaction') return undefined
     const before = this.#versionAt(asked.key, revision - 1)
-    return this.#holds(asked, before) ? undefined : `the condition did not hold: it was ${before?.value}`
+    return this.#holds(asked, before) ? undefined : `the condition did not hold: the value was ${before?.value}`
   }
 
   /** The keys with a prefix that were deleted at a revision, in their order. */
@@ -335,7 +335,7 @@ export class Ledger {
     answer: Answer,
     before: LedgerPosition,
   ): string | undefined {
-    if (answer.revision !== asked.revision) return 'another revision was asked for'
+    if (answer.revision !== asked.revision) return 'a different revision was requested'
     if (!asked.stale && answer.revision < before.compacted) return `it was compacted to ${before.compacted}`
     return this.#readProblem(asked, answer)
   }
@@ -352,7 +352,7 @@ export class Ledger {
             (key) => key.startsWith(asked.prefix) && this.#versionAt(key, revision)?.value !== undefined,
           )
           .sort()
-        if (there.join() !== keys?.join()) return `at revision ${revision} there are ${there.join()}`
+        if (there.join() !== keys?.join()) return `at revision ${revision} the keys are ${there.join()}`
         return there.map((key, i) => differs(key, entries?.[i])).find((problem) => problem !== undefined)
       }
       case 'delete':

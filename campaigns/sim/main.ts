@@ -37,13 +37,13 @@ const PROGRESS_MS = 5000
 function whole(text: string): number {
   const number = Number(text)
   if (!Number.isSafeInteger(number) || number < 0)
-    throw new InvalidArgumentError('It must be a whole number.')
+    throw new InvalidArgumentError('Expected a non-negative integer.')
   return number
 }
 
 function positive(text: string): number {
   const number = Number(text)
-  if (!(number > 0)) throw new InvalidArgumentError('It must be a number above 0.')
+  if (!(number > 0)) throw new InvalidArgumentError('Expected a number greater than 0.')
   return number
 }
 
@@ -53,7 +53,7 @@ function wholes(text: string): number[] {
 
 function sizes(text: string): number[] {
   const found = wholes(text)
-  if (found.length === 0 || found.includes(0)) throw new InvalidArgumentError('It must be numbers from 1.')
+  if (found.length === 0 || found.includes(0)) throw new InvalidArgumentError('Expected a list of positive integers.')
   return found
 }
 
@@ -64,40 +64,40 @@ function faultNames(text: string): string[] {
 function window(text: string): [number, number] {
   const [from, to] = text.split('-').map(Number)
   if (from === undefined || to === undefined || !(from < to))
-    throw new InvalidArgumentError('Such as 12.5-14.')
+    throw new InvalidArgumentError('Expected a range, such as 12.5-14.')
   return [from * 1000, to * 1000]
 }
 
 const program = new Command('npm run campaign -- sim')
   .description(
-    'Runs whole clusters on simulated machines, with everything going wrong, and checks every step.',
+    'Runs whole clusters on simulated machines, injects faults, and checks invariants at every step.',
   )
   .option('--recovery', 'simulate archives, standbys, failovers and restores across several clusters')
-  .option('--seeds <count>', 'how many runs', whole, 100)
-  .option('--from <seed>', 'the first seed', whole, 1)
-  .option('--minutes <minutes>', 'as many runs as fit in this time instead', positive)
+  .option('--seeds <count>', 'number of runs', whole, 100)
+  .option('--from <seed>', 'first seed', whole, 1)
+  .option('--minutes <minutes>', 'run for this long instead of a fixed number of seeds', positive)
   .option(
     '--nodes <sizes>',
-    'sizes of clusters to choose from (default: 1,3,5,7, or 1,3 with --recovery)',
+    'cluster sizes to choose from (default: 1,3,5,7, or 1,3 with --recovery)',
     sizes,
   )
   .option('--faults <names>', 'faults to choose from, or `none` (default: all)', faultNames)
-  .option('--jobs <count>', 'processes at a time', whole, defaultJobs())
-  .option('--seconds <seconds>', 'for how long things go wrong in each run', positive)
-  .option('--rate <operations>', 'how many client operations come up in a simulated second', positive)
-  .option('--lease-holders <count>', 'how many clients hold leases', whole)
-  .option('--lock-takers <count>', 'how many clients compete for locks', whole)
+  .option('--jobs <count>', 'number of parallel processes', whole, defaultJobs())
+  .option('--seconds <seconds>', 'how long to inject faults in each run', positive)
+  .option('--rate <operations>', 'client operations per simulated second', positive)
+  .option('--lease-holders <count>', 'number of clients that hold leases', whole)
+  .option('--lock-takers <count>', 'number of clients that compete for locks', whole)
   .option(
-    '--clock-drift <part>',
-    'how far clocks drift where leases are used (default: as far as they may)',
+    '--clock-drift <fraction>',
+    'maximum clock drift when leases are used (default: the most that leases tolerate)',
     positive,
   )
-  .option('--only <numbers>', 'only these of the faults that the seed plans', wholes)
-  .option('--replay <seed>', 'run this one seed again, exactly', whole)
-  .option('--trace', 'with --replay: tell everything that happens')
+  .option('--only <numbers>', 'inject only the planned faults with these numbers', wholes)
+  .option('--replay <seed>', 'replay a single seed exactly', whole)
+  .option('--trace', 'with --replay: print every event')
   .option('--mermaid <file>', 'with --replay: write a sequence diagram')
-  .option('--window <from-to>', 'seconds for the trace and the diagram; the diagram shows the last one')
-  .option('--shrink <seed>', 'look for less that goes wrong and still breaks the rule', whole)
+  .option('--window <from-to>', 'time range of the trace and diagram, in seconds (diagram default: the last second)')
+  .option('--shrink <seed>', 'find a minimal set of faults that still causes the violation', whole)
 program.options.find(({ long }) => long === '--window')!.argParser(window)
 
 const flags = program.parse().opts<Flags>()
@@ -105,7 +105,7 @@ const defaults = defaultsOf(flags)
 const known = [...defaults.faults, ...(flags.recovery ? [LAGGING_SUCCESSOR.name] : [])]
 const unknown = flags.faults?.find((name) => !known.includes(name))
 if (unknown !== undefined)
-  program.error(`error: there is no fault ${unknown}. There are: ${known.join(', ')}.`)
+  program.error(`error: unknown fault ${unknown}. Available faults: ${known.join(', ')}.`)
 const options: PlanOptions = {
   recovery: flags.recovery,
   nodes: flags.nodes ?? defaults.nodes,
@@ -188,10 +188,10 @@ async function replay(seed: number): Promise<void> {
 async function makeSmaller(seed: number): Promise<void> {
   const shrunk = await shrink(seed, options, (how) => console.log(how))
   if (shrunk === undefined) {
-    console.log(`seed ${seed} breaks no rule`)
+    console.log(`seed ${seed} has no violations`)
     return
   }
-  console.log(`after ${shrunk.runs} runs these faults are left:`)
+  console.log(`faults remaining after ${shrunk.runs} runs:`)
   for (const { at, fault, lastsMs } of shrunk.faults) {
     console.log(`  at ${(at / 1000).toFixed(3)} s ${fault.name}, for ${Math.round(lastsMs)} ms`)
   }
@@ -201,7 +201,7 @@ async function makeSmaller(seed: number): Promise<void> {
 
 /** A rule was broken: which, how, and the one command that does it again. */
 function tell(seed: number, { rule, what, at }: Breach, failing: PlanOptions): void {
-  console.log(`\nseed ${seed}: ${rule} broken at ${(at / 1000).toFixed(3)} s: ${what}`)
+  console.log(`\nseed ${seed}: ${rule} violated at ${(at / 1000).toFixed(3)} s: ${what}`)
   console.log(`  ${replayCommand(seed, failing)}\n`)
 }
 

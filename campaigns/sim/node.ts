@@ -105,7 +105,7 @@ export class SimulatedNode {
       },
       did: (what) => trace.note(id, () => what),
       crashed: () => {
-        trace.note(id, () => 'dies at an I/O step')
+        trace.note(id, () => 'crashes at an I/O step')
         this.crash(this.#ioCrashPower)
       },
     })
@@ -195,13 +195,13 @@ export class SimulatedNode {
   /** A clean stop, as by SIGTERM: a leader first transfers its leadership. */
   stop(): void {
     const { replica } = this
-    this.#world.trace.note(this.id, () => 'is told to stop')
+    this.#world.trace.note(this.id, () => 'receives a stop request')
     void replica?.leadership.drain().then(() => replica.stop())
   }
 
   /** It is asked to transfer leadership: to `to`, or to the first that is ready. */
   transferLeadership(to: NodeId | undefined): void {
-    this.#world.trace.note(this.id, () => `is asked to hand over to ${to ?? 'any other'}`)
+    this.#world.trace.note(this.id, () => `receives a request to transfer leadership to ${to ?? 'any node'}`)
     this.replica?.leadership.begin(to).catch(() => {}) // it does not lead, or nobody took over in time
   }
 
@@ -216,18 +216,18 @@ export class SimulatedNode {
 
   resume(): void {
     if (this.#process?.paused !== true) return
-    this.#world.trace.note(this.id, () => 'goes on')
+    this.#world.trace.note(this.id, () => 'resumes')
     this.#process.resume()
   }
 
   setClockRate(rate: number): void {
-    this.#world.trace.note(this.id, () => `its clock runs at ${rate.toFixed(2)} times the speed`)
+    this.#world.trace.note(this.id, () => `clock runs at ${rate.toFixed(2)}x speed`)
     this.#clockRate = rate
     this.#process?.clock.setRate(rate)
   }
 
   jumpClock(milliseconds: number): void {
-    this.#world.trace.note(this.id, () => `its clock jumps by ${Math.round(milliseconds)} ms`)
+    this.#world.trace.note(this.id, () => `clock jumps by ${Math.round(milliseconds)} ms`)
     this.#process?.clock.jump(milliseconds)
   }
 
@@ -281,7 +281,7 @@ export class SimulatedNode {
         finished: (request, error) => {
           if (!process.alive) return
           if (!this.requests.delete(request))
-            this.#world.broken('operations end', `${this.id} finishes a ${request.method.name} twice`)
+            this.#world.broken('operations end', `${this.id} finished a ${request.method.name} request twice`)
           if (error === undefined) this.#world.served?.(this, request)
         },
         responds: (frame) => invariants?.answers(this.id, frame, replica.machine.revision),
@@ -362,7 +362,7 @@ export class SimulatedNode {
   }
 
   #doesNotKnow(what: string): void {
-    this.#world.broken('features', `${this.id} runs an older release, and receives ${what}`)
+    this.#world.broken('features', `${this.id} runs an older release, but received ${what}`)
   }
 
   /** An older release would have to stop at an entry that it does not know. */
@@ -371,21 +371,21 @@ export class SimulatedNode {
     if (needed > this.#knownLevel)
       this.#world.broken(
         'feature levels',
-        `${this.id} knows level ${this.#knownLevel}, and entry ${entry.index} needs ${needed}`,
+        `${this.id} supports level ${this.#knownLevel}, but entry ${entry.index} requires ${needed}`,
       )
   }
 
   /** The process ended by itself: whoever looks after it starts it again in a moment. */
   #ended(process: Process, reason: unknown): void {
     if (!process.alive) return
-    const why = reason === undefined || reason instanceof Error ? reason : new Error('it threw no error')
+    const why = reason === undefined || reason instanceof Error ? reason : new Error('a non-Error value was thrown')
     this.#world.trace.note(this.id, () => (why === undefined ? 'has stopped' : `stops: ${why.message}`))
     this.#die(process, false)
     if (why instanceof OlderCopyError && this.#newest !== undefined) {
       this.disk.restore(this.#newest)
       this.#newest = undefined
     } else if (why !== undefined && !isExcusable(why))
-      this.#world.broken('nodes stay up', `${this.id} stops: ${why.stack ?? why.message}`)
+      this.#world.broken('nodes stay up', `${this.id} stopped: ${why.stack ?? why.message}`)
     this.startIn(this.#dice.between(100, 1500))
   }
 

@@ -208,9 +208,9 @@ function tuningOf(seed: number): Omit<KvTuning, 'cacheBytes'> {
   return Object.freeze({
     rowBytes: dice.pick([1, 200, 200, 400, 400, 8 * 1024]),
     rowChanges: dice.pick([4, 5, 8, 16]),
-    guards: dice.pick([0, 0, 0, 10]),
+    maxTombstones: dice.pick([0, 0, 0, 10]),
     // So the few dozen keys of a deletion are as many as a million in practice.
-    deletionsInTurn: dice.pick([1, 1, 3, 1000]),
+    deletionsPerTurn: dice.pick([1, 1, 3, 1000]),
   })
 }
 

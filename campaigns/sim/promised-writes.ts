@@ -50,7 +50,7 @@ export class PromisedWrites {
     if (revision <= seenBefore)
       this.#broken(
         'real-time order',
-        `${value} is at ${revision}: ${seenBefore} had been seen before it was asked`,
+        `${value} is at revision ${revision}, but ${seenBefore} was seen before the request`,
       )
     return revision
   }

@@ -7,7 +7,7 @@ export function progressLine(totals: Totals, elapsedMs: number): string {
   return [
     `${seeds} seeds`,
     `${(seeds / (elapsedMs / 1000)).toFixed(1)}/s`,
-    `${Math.round(simulatedMs / 1000)} s simulated (${Math.round(simulatedMs / elapsedMs)} times real time)`,
+    `${Math.round(simulatedMs / 1000)} s simulated (${Math.round(simulatedMs / elapsedMs)}x real time)`,
     `${faultCount} faults of ${faults.size} kinds`,
     ...(totals.recovery.size > 0 ? [] : [`${operations} operations, ${totals.outcomes.get('ok') ?? 0} ok`]),
     `${violations} violations`,
@@ -30,12 +30,12 @@ export function summary(totals: Totals, elapsedMs: number): string {
     section('seeds with', totals.cleaning),
     section('role transitions', totals.transitions),
     `time: ${(elapsedMs / 1000).toFixed(1)} s real, ${(simulatedMs / 1000).toFixed(0)} s simulated: ` +
-      `${(simulatedMs / elapsedMs).toFixed(1)} times real time, ` +
-      `${(simulatedMs / realMs).toFixed(1)} times a process's own`,
-    `events: ${events}, ${eventsAMinute} a minute and process, invariants checked after ${checks} steps`,
+      `${(simulatedMs / elapsedMs).toFixed(1)}x real time, ` +
+      `${(simulatedMs / realMs).toFixed(1)}x per process`,
+    `events: ${events}, ${eventsAMinute} per minute per process, invariants checked after ${checks} steps`,
     `entries committed: ${committed}, elections won: ${totals.leaders}, ` +
-      `seeds with a change of leader: ${totals.leaderChanges}, ` +
-      `operations a simulated second: ${(operations / (simulatedMs / 1000)).toFixed(1)}`,
+      `seeds with a leader change: ${totals.leaderChanges}, ` +
+      `operations per simulated second: ${(operations / (simulatedMs / 1000)).toFixed(1)}`,
   ]
   return lines.join('\n')
 }

@@ -125,7 +125,7 @@ class Run {
     const { events, plan } = this.#world
     const limit = ELECTIONS * plan.electionMs + RECOVERY_MS
     const found = this.#until(events.now + limit, () => this.#allFollow() !== undefined)
-    if (!found) this.#world.broken('liveness', `no leader within ${limit} ms after all was well`)
+    if (!found) this.#world.broken('liveness', `no leader within ${limit} ms after the faults ended`)
   }
 
   /** Whom all nodes follow. */
@@ -148,9 +148,9 @@ class Run {
     for (const client of clients) client.end()
     const limit = plan.timeoutMs + 2000
     if (!this.#until(events.now + limit, () => clients.every(({ idle }) => idle))) {
-      this.#world.broken('operations end', 'an operation is still under way, after its deadline')
+      this.#world.broken('operations end', 'an operation is still in progress after its deadline')
     }
-    const unserved = new Map(clients.map((client) => [client, 'no answer']))
+    const unserved = new Map(clients.map((client) => [client, 'no response']))
     for (const client of clients) {
       const probe = async (attempt = 1): Promise<void> => {
         const outcome = await client.probe({ type: 'put', key: 'probe', value: `${client.name}-${attempt}` })
@@ -165,7 +165,7 @@ class Run {
     runMicrotasks()
     if (!this.#until(events.now + RECOVERY_MS, () => unserved.size === 0)) {
       const [[client, why] = []] = unserved
-      this.#world.broken('liveness', `no put of ${client?.name} is served when all is well: ${why}`)
+      this.#world.broken('liveness', `no put by ${client?.name} succeeded after the faults ended: ${why}`)
     }
   }
 
@@ -177,7 +177,7 @@ class Run {
     const { events, takers } = this.#world
     const limit = Math.max(this.#leaseLimitMs, SILENCE_MS) + takers.length * TURN_MS
     if (!this.#until(events.now + limit, () => takers.every(({ isServed }) => isServed)))
-      this.#world.broken('locks', `somebody waits for a lock for ${Math.round(limit)} ms when all is well`)
+      this.#world.broken('locks', `a client is still waiting for a lock ${Math.round(limit)} ms after the faults ended`)
   }
 
   /** The time until a lease has ended that nobody keeps alive: half a second late at the most, and what a write takes. */
@@ -190,7 +190,7 @@ class Run {
     for (const each of [...holders, ...takers]) each.end()
     runMicrotasks()
     if (!this.#until(events.now + this.#leaseLimitMs, () => ledger.leased.size === 0))
-      this.#world.broken('leases', `${ledger.leased.size} keys outlive their leases`)
+      this.#world.broken('leases', `${ledger.leased.size} keys outlived their leases`)
   }
 
   /** A long lease expires even if no leader lasts as long as its TTL. */
@@ -207,7 +207,7 @@ class Run {
     )
     runMicrotasks()
     this.#until(events.now + RECOVERY_MS, () => outcome !== undefined)
-    if (outcome !== 'stored') return world.broken('liveness', `no put is served when all is well: ${outcome}`)
+    if (outcome !== 'stored') return world.broken('liveness', `no put succeeded after the faults ended: ${outcome}`)
     for (let term = 0; term < RESTARTS.terms; term++) {
       if (this.#until(events.now + RESTARTS.termMs, () => ledger.leased.size === 0)) return
       const leader = world.node(world.leader ?? world.ids[0]!)
@@ -217,7 +217,7 @@ class Run {
     }
     world.broken(
       'leases',
-      `a key for ${RESTARTS.ttlMs} ms outlives ${RESTARTS.terms} terms of ${RESTARTS.termMs} ms`,
+      `a key with a TTL of ${RESTARTS.ttlMs} ms outlived ${RESTARTS.terms} terms of ${RESTARTS.termMs} ms`,
     )
   }
 
@@ -227,7 +227,7 @@ class Run {
     const stuck = () => nodes.find(({ requests }) => requests.size > 0)
     if (this.#until(events.now + RECOVERY_MS, () => stuck() === undefined)) return
     const [request] = stuck()?.requests ?? []
-    this.#world.broken('operations end', `${stuck()?.id} never finishes a ${request?.method.name}`)
+    this.#world.broken('operations end', `${stuck()?.id} never finished a ${request?.method.name} request`)
   }
 
   /** With nothing under way, all nodes come to the same state. */
@@ -235,24 +235,24 @@ class Run {
     const { events, invariants, nodes } = this.#world
     const isNewest = (): boolean => nodes.every((node) => node.replica?.view().featureLevel === NEWEST_LEVEL)
     if (!this.#until(events.now + RECOVERY_MS, isNewest))
-      this.#world.broken('feature levels', 'all nodes know the newest level, and it does not come into force')
+      this.#world.broken('feature levels', 'all nodes support the newest level, but it did not take effect')
     const agree = (): boolean =>
       nodes.every(({ id }) => invariants.shadows.get(id)!.machineIndex === invariants.committedIndex)
     if (!this.#until(events.now + RECOVERY_MS, agree)) {
-      this.#world.broken('liveness', 'the nodes do not come to the same state when all is well')
+      this.#world.broken('liveness', 'the nodes did not converge after the faults ended')
       return
     }
     const { open } = this.#world.ledger.promised
-    if (open.length > 0) this.#world.broken('acknowledged writes', `fast writes are lost: ${open.join('; ')}`)
+    if (open.length > 0) this.#world.broken('acknowledged writes', `fast writes were lost: ${open.join('; ')}`)
     const hashes = new Set(nodes.map((node) => node.replica?.view().stateHash))
-    if (hashes.size > 1) this.#world.broken('equal state', `the nodes end with ${[...hashes].join(', ')}`)
+    if (hashes.size > 1) this.#world.broken('equal state', `the final state hashes differ: ${[...hashes].join(', ')}`)
   }
 
   /** With nothing under way, every watcher comes to have all changes. */
   #expectNews(): void {
     const { events, watchers } = this.#world
     if (!this.#until(events.now + NEWS_MS, () => watchers.every(({ isUpToDate }) => isUpToDate)))
-      this.#world.broken('watches', 'a watcher does not get all changes when all is well')
+      this.#world.broken('watches', 'a watcher did not receive all changes after the faults ended')
   }
 
   #expectLinearizable(): void {

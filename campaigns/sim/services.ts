@@ -104,7 +104,7 @@ export function servicesOf(parts: ServiceParts): Services {
       clock,
       maxRequestBytes: config.maxValueBytes,
       maxTxnOps: config.maxTxnOps,
-      writeSnapshot: () => Promise.reject(new Error('snapshots for etcd are not simulated')),
+      writeSnapshot: () => Promise.reject(new Error('etcd snapshots are not simulated')),
       tls: { clients: false, nodes: false },
     })
     etcd.unary.get(call.path)!(call)

@@ -43,7 +43,7 @@ export async function shrink(
     breach = found
     best = tried
     said(
-      `${tried.only!.length} faults, ${Math.round(tried.troubleMs ?? 0) / 1000} s: still broken, ${found.rule}`,
+      `${tried.only!.length} faults, ${Math.round(tried.troubleMs ?? 0) / 1000} s: still violates ${found.rule}`,
     )
     return true
   }

@@ -56,7 +56,7 @@ export class Stage {
 
   /** Ends the faults in progress, and cancels the others. */
   endFaults(): void {
-    this.trace.note('!', () => 'all is well again')
+    this.trace.note('!', () => 'all faults have ended')
     this.isTroubled = false
     for (const ending of this.#endings) this.#end(ending)
   }
@@ -79,6 +79,6 @@ export class Stage {
 
   /** Reports an exception that nothing should have thrown. */
   threw(error: unknown): void {
-    this.broken('nothing is thrown', error instanceof Error ? (error.stack ?? error.message) : 'no error')
+    this.broken('nothing is thrown', error instanceof Error ? (error.stack ?? error.message) : 'not an Error')
   }
 }

@@ -58,7 +58,7 @@ export class Trace {
       this.#text(key)
       if (value !== undefined) this.#mix(value)
     }
-    this.note(id, () => `has ${changes.length} rows of its ${database} on disk`)
+    this.note(id, () => `wrote ${changes.length} rows to its ${database} database`)
   }
 
   sent(message: Message): void {

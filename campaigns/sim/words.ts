@@ -26,7 +26,7 @@ export function describeMessage(message: Message): string {
     case 'appendReply': {
       const { success, matchIndex, conflictIndex, conflictTerm } = message
       if (success) return `AppendEntries reply term ${term}, success, matchIndex ${matchIndex}`
-      return `AppendEntries reply term ${term}, no entry ${matchIndex} like that, conflict ${conflictIndex}/${conflictTerm}`
+      return `AppendEntries reply term ${term}, mismatch at ${matchIndex}, conflict ${conflictIndex}/${conflictTerm}`
     }
     case 'heartbeat':
       return `heartbeat term ${term}, leaderCommit ${message.leaderCommit}, read context ${message.readContext}`
@@ -50,9 +50,9 @@ export function* describeStep(inputs: readonly Input[], output: Output): Generat
   const { status, proposed, write, apply, reads, refusedReads } = output
   if (status !== undefined) {
     const { role, term, leader, transferring } = status
-    yield `is ${role} in term ${term}, leader ${leader ?? 'unknown'}${transferring ? ', in a transfer' : ''}`
+    yield `is ${role} in term ${term}, leader ${leader ?? 'unknown'}${transferring ? ', transferring' : ''}`
   }
-  if (proposed !== undefined) yield `appends ${proposed.count} from ${proposed.first}/${proposed.term} on`
+  if (proposed !== undefined) yield `appends ${proposed.count} entries starting at ${proposed.first}/${proposed.term}`
   if (write?.hardState !== undefined) {
     const { currentTerm, votedFor } = write.hardState
     yield `persists currentTerm ${currentTerm}, votedFor ${votedFor ?? 'nobody'}`
@@ -101,7 +101,7 @@ function describeEntry(entry: LogEntry): string {
     case 'revokeLease':
       return `${place} revoke lease ${operation.lease}${who}`
     case 'rights':
-      return `${place} change of rights: ${operation.action}${who}`
+      return `${place} access control change: ${operation.action}${who}`
     case 'putMany':
       return `${place} put ${operation.puts.map(({ key, value }) => `${text(key)}=${text(value)}`).join(' ')}${who}`
   }
@@ -127,7 +127,7 @@ export function describeAsked(asked: Asked): string {
       return `scan ${JSON.stringify(asked.prefix)} in pages of ${asked.pageSize}`
     case 'get': {
       const at = asked.revision === undefined ? '' : ` at ${asked.revision}`
-      return `get ${asked.keys.join(' ')}${at}${asked.stale ? ' (stale)' : asked.underLease ? ' (under the lease)' : ''}`
+      return `get ${asked.keys.join(' ')}${at}${asked.stale ? ' (stale)' : asked.underLease ? ' (lease read)' : ''}`
     }
   }
 }

@@ -75,7 +75,7 @@ export class World extends Stage implements FaultTarget, NodeHost {
         this.trace.frame(from, to, frame)
         const onOlderCopy = this.nodes.some((node) => node.id === from && node.onOlderCopy)
         if (onOlderCopy && path === connectMethod.path && decodePeerFrame(frame).messages.some(isPromise)) {
-          this.broken('older copies', `${from} takes part`)
+          this.broken('older copies', `${from} participated in the cluster`)
         }
       },
       lost: (from, to, frame) => this.trace.lost(from, to, frame),

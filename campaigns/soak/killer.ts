@@ -40,7 +40,7 @@ export class Killer {
     node.start()
     void node.ended.then(({ code, signal }) => {
       if (signal === 'SIGKILL') return
-      this.deaths.push(`${node.id} ended with code ${code}, signal ${signal}:\n${node.log.slice(-3000)}`)
+      this.deaths.push(`${node.id} exited with code ${code}, signal ${signal}:\n${node.log.slice(-3000)}`)
     })
   }
 

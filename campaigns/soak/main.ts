@@ -47,28 +47,27 @@ const NODE_FLAGS = {
 function whole(text: string): number {
   const number = Number(text)
   if (!Number.isSafeInteger(number) || number < 1)
-    throw new InvalidArgumentError('It must be a whole number from 1.')
+    throw new InvalidArgumentError('Must be a positive integer.')
   return number
 }
 
 const program = new Command('npm run campaign -- soak')
   .description(
-    'kill -9 of real nodes at random moments, under load. What was acknowledged must be there, once; all nodes ' +
-      'must hold the same; and what clients saw must be linearizable.',
+    'Kills real nodes (kill -9) at random times under load. Acknowledged writes must be applied exactly once, ' + 'all nodes must have the same state, and the client history must be linearizable.',
   )
-  .option('--kills <count>', 'how many kills', whole, 200)
+  .option('--kills <count>', 'number of kills', whole, 200)
   .option('--seed <seed>', 'which nodes, and when', whole, 1)
-  .option('--nodes <count>', 'how many nodes', whole, 3)
-  .option('--minutes <count>', 'not longer than this, with as many kills as it takes', whole)
-  .option('--replace', 'meanwhile, nodes are replaced: two join, the two oldest leave, and so on')
-  .option('--singly', 'one node at a time, when all serve: then a majority always lives')
-  .option('--plot <file>', 'writes a picture (SVG) of the writes, the members and the kills')
+  .option('--nodes <count>', 'number of nodes', whole, 3)
+  .option('--minutes <count>', 'run for this long, regardless of the number of kills', whole)
+  .option('--replace', 'also replace nodes continuously: two join, then the two oldest leave')
+  .option('--singly', 'kill one node at a time, so that a majority is always up')
+  .option('--plot <file>', 'write an SVG chart of writes, members and kills')
   .option(
     '--rolling <rounds>',
-    'no kills: every node is restarted, one after the other, so many times',
+    'instead of kills, perform this many rolling restarts',
     whole,
   )
-  .option('--move', 'with --rolling: each node comes back on another address')
+  .option('--move', 'with --rolling: restart each node on a different address')
   .action((flags: Flags) => (flags.rolling === undefined ? soak(flags) : roll(flags.rolling, flags)))
 
 await program.parseAsync()
@@ -120,7 +119,7 @@ async function soak({
     while (killer.total < kills && killer.deaths.length === 0 && performance.now() < end) {
       await (replacing?.round(killer) ?? killer.round())
       if (!(await grows(acknowledged, WRITES_BETWEEN))) {
-        problems.push(`no ${WRITES_BETWEEN} writes within ${PATIENCE_MS} ms after a round of kills`)
+        problems.push(`fewer than ${WRITES_BETWEEN} writes within ${PATIENCE_MS} ms after a round of kills`)
         break
       }
     }
@@ -136,7 +135,7 @@ async function soak({
   const { lost, twice, undead, unknown } = await verdictOf(writers, cluster)
   if (lost.length > 0) problems.push(`acknowledged, but lost: ${some(lost)}`)
   if (twice.length > 0) problems.push(`applied twice: ${some(twice)}`)
-  if (undead.length > 0) problems.push(`reported as failed for certain, but applied: ${some(undead)}`)
+  if (undead.length > 0) problems.push(`reported as definitely failed, but applied: ${some(undead)}`)
   const violation = registers.problem()
   if (violation !== undefined) {
     problems.push(`the history is not linearizable:\n${violation}`)
@@ -146,13 +145,13 @@ async function soak({
   const kinds = Object.entries(killer.kills).map(([name, count]) => `${name} ${count}`)
   console.log(`${killed} kills in ${seconds} s with seed ${seed}: ${kinds.join(', ')}`)
   if (replacing !== undefined) console.log(`nodes replaced: ${replacing.total}`)
-  console.log(`writes of unknown outcome: ${unknown}; all nodes at state hash ${hash ?? 'that differs'}`)
+  console.log(`writes of unknown outcome: ${unknown}; all nodes at state hash ${hash ?? '(mismatch)'}`)
   const { definite, unknown: open } = registers.failures
   const verdict = violation === undefined ? 'linearizable' : 'NOT linearizable'
   console.log(`history: ${registers.operations} operations (${open} unknown, ${definite} failed): ${verdict}`)
   console.log(`longest time without an acknowledged write: ${(timeline.longestGapMs / 1000).toFixed(1)} s`)
   if (picture !== undefined)
-    await writeFile(picture, plot('Members replaced, and killed (kill -9), under load', timeline))
+    await writeFile(picture, plot('Member replacement and kill -9 under load', timeline))
   for (const problem of problems) console.log(`PROBLEM: ${problem}`)
   console.log(
     `kills: ${killed}, acknowledged: ${acknowledged()}, lost: ${lost.length}, applied twice: ${twice.length}`,

@@ -77,7 +77,7 @@ export async function restartAll(rounds: number, nodes: number, move: boolean): 
       const began = performance.now()
       const { code, signal } = await node.stop()
       longestStop = Math.max(longestStop, performance.now() - began)
-      if (code !== 0) problems.push(`${node.id} ended with code ${code}, signal ${signal}`)
+      if (code !== 0) problems.push(`${node.id} exited with code ${code}, signal ${signal}`)
       if (move) await node.move()
       node.start()
       restarts++
@@ -95,6 +95,6 @@ export async function restartAll(rounds: number, nodes: number, move: boolean): 
   const sorted = load.latencies.sort((one, other) => one - other)
   const [p50, p99] = [percentileOf(sorted, 50), percentileOf(sorted, 99)]
   problems.push(...load.failures)
-  if (p99 >= cluster.electionMs) problems.push(`p99 is ${p99.toFixed(0)} ms, an election time-out or more`)
+  if (p99 >= cluster.electionMs) problems.push(`p99 is ${p99.toFixed(0)} ms, at least one election timeout`)
   return { restarts, operations: sorted.length, problems, p50, p99, longest: sorted.at(-1)!, longestStop }
 }

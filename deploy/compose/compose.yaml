@@ -1,13 +1,13 @@
-# One node on a machine of its own; the same file on each, with a .env of its own beside it (env.example):
-#   docker compose up -d --wait      returns when this node knows a leader: start the machines at about the same time
-# docs/deploy.md says the rest. Without TLS, bind it to an address of a private network: whoever reaches a port can change
+# One node per machine. Use this file on every machine, each with its own .env next to it (see env.example):
+#   docker compose up -d --wait      returns once this node has a leader, so start all machines at about the same time
+# See docs/deploy.md for details. Without TLS, bind to a private network address: anyone who can reach a port can change
 # everything (docs/security.md).
 name: balsa
 
 services:
   node:
     image: ${BALSA_IMAGE:-balsa}
-    # The machine's own network: no translation of addresses between the nodes.
+    # Host networking avoids NAT between the nodes.
     network_mode: host
     restart: unless-stopped
     stop_grace_period: 20s
@@ -20,10 +20,10 @@ services:
     memswap_limit: 2g
     pids_limit: 200
     environment:
-      BALSA_ID: ${BALSA_ID:?who this node is, such as n1}
+      BALSA_ID: ${BALSA_ID:?set it to the id of this node, such as n1}
       BALSA_CLUSTER_NAME: ${BALSA_CLUSTER_NAME:-balsa}
-      BALSA_PEERS: ${BALSA_PEERS:?all nodes, as n1=10.0.0.1:8001,n2=10.0.0.2:8001,n3=10.0.0.3:8001}
-      BALSA_LISTEN: ${BALSA_HOST:?the address of this machine}:${BALSA_CLIENT_PORT:-7001}
+      BALSA_PEERS: ${BALSA_PEERS:?set it to the list of all nodes, such as n1=10.0.0.1:8001,n2=10.0.0.2:8001,n3=10.0.0.3:8001}
+      BALSA_LISTEN: ${BALSA_HOST:?set it to the address of this machine}:${BALSA_CLIENT_PORT:-7001}
       BALSA_PEER_LISTEN: ${BALSA_HOST}:${BALSA_PEER_PORT:-8001}
       BALSA_ADVERTISE: ${BALSA_HOST}:${BALSA_CLIENT_PORT:-7001}
       BALSA_PEER_ADVERTISE: ${BALSA_HOST}:${BALSA_PEER_PORT:-8001}

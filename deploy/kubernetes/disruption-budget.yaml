@@ -1,4 +1,4 @@
-# Drains and upgrades take one node at a time, and the next only when that one knows a leader again.
+# Drains and upgrades evict one node at a time, and wait until it has a leader again before evicting the next.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

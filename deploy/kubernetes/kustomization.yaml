@@ -1,8 +1,8 @@
-# Three nodes in a namespace of their own:
+# Three nodes in a dedicated namespace:
 #   kubectl apply -k deploy/kubernetes
-#   kubectl -n balsa rollout status statefulset/balsa     returns when all three know a leader
+#   kubectl -n balsa rollout status statefulset/balsa     returns once all three have a leader
 #   kubectl -n balsa exec balsa-0 -- balsa put greeting hello
-# docs/deploy.md says what to change, and how: your image and storage first.
+# See docs/deploy.md for what to customize, starting with the image and storage.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: balsa
@@ -15,7 +15,7 @@ resources:
   - disruption-budget.yaml
   - network-policy.yaml
 images:
-  # There is no public image: build it from the Dockerfile and push it to a registry that your nodes reach.
+  # There is no public image: build it from the Dockerfile and push it to a registry that your nodes can reach.
   - name: balsa
     newName: balsa
     newTag: '0.2.0'

@@ -3,5 +3,5 @@ kind: Namespace
 metadata:
   name: balsa
   labels:
-    # The pods meet the strictest of Kubernetes' standards, and nothing laxer is let in beside them.
+    # The pods meet the strictest Pod Security Standard, which is enforced for the whole namespace.
     pod-security.kubernetes.io/enforce: restricted

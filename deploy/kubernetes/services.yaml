@@ -1,11 +1,11 @@
-# The nodes under names of their own: balsa-0.balsa-peers, and so on.
+# Gives each node its own DNS name: balsa-0.balsa-peers, and so on.
 apiVersion: v1
 kind: Service
 metadata:
   name: balsa-peers
 spec:
   clusterIP: None
-  # A node is ready once it knows a leader, and there is none before the nodes have found each other.
+  # A node is not ready until it has a leader, and the nodes must find each other before they can elect one.
   publishNotReadyAddresses: true
   selector: { app.kubernetes.io/name: balsa }
   ports:
@@ -13,7 +13,7 @@ spec:
     - { name: peers, port: 8001, targetPort: peers }
     - { name: health, port: 9001, targetPort: health }
 ---
-# One address for clients: any node that is ready. The library goes on to the leader by itself.
+# A single address for clients, backed by any ready node. The client library finds the leader automatically.
 apiVersion: v1
 kind: Service
 metadata:

@@ -4,14 +4,14 @@ metadata:
   name: balsa
 spec:
   serviceName: balsa-peers
-  # As many as BALSA_PEERS names. The members are those of the first start: scaling does not make new ones.
+  # Must match BALSA_PEERS. Membership is set at the first start; scaling does not add members.
   replicas: 3
-  # All at once: the first alone would never become ready. Updates still go one by one.
+  # Start all pods together, because the first would never become ready alone. Updates still roll one pod at a time.
   podManagementPolicy: Parallel
-  # A node that has only just found the leader is given time to catch up before the next one goes.
+  # Gives a restarted node time to catch up before the next one is stopped.
   minReadySeconds: 10
   updateStrategy: { type: RollingUpdate }
-  # A volume that is deleted takes its node's promises with it, and the node is refused when it returns without them.
+  # Deleting a volume loses the node's votes and acknowledged writes, and the cluster then refuses to let it rejoin.
   persistentVolumeClaimRetentionPolicy: { whenDeleted: Retain, whenScaled: Retain }
   selector:
     matchLabels: { app.kubernetes.io/name: balsa }
@@ -19,15 +19,15 @@ spec:
     metadata:
       labels: { app.kubernetes.io/name: balsa }
     spec:
-      # Nothing here talks to the API server.
+      # Balsa does not use the Kubernetes API.
       automountServiceAccountToken: false
-      # Otherwise the service `balsa` would put BALSA_PORT and the like among Balsa's own settings.
+      # Otherwise the `balsa` service would inject variables such as BALSA_PORT, which clash with Balsa's settings.
       enableServiceLinks: false
-      # After SIGTERM, a node serves for BALSA_DRAIN_MS. Then it hands over, answers what it can, and writes its checkpoint.
+      # After SIGTERM, a node serves for BALSA_DRAIN_MS, then transfers leadership, finishes requests, and writes a checkpoint.
       terminationGracePeriodSeconds: 60
       affinity:
         podAntiAffinity:
-          # Two nodes on one machine would fall together.
+          # Two nodes on one machine would fail together.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
@@ -39,7 +39,7 @@ spec:
           labelSelector:
             matchLabels: { app.kubernetes.io/name: balsa }
       securityContext:
-        # The user `node` of the image, to whom the volume is given.
+        # The image's `node` user, which also gets access to the volume.
         runAsNonRoot: true
         runAsUser: 1000
         runAsGroup: 1000
@@ -63,41 +63,41 @@ spec:
               value: kubernetes
             - name: BALSA_PEERS
               value: balsa-0=balsa-0.balsa-peers:8001,balsa-1=balsa-1.balsa-peers:8001,balsa-2=balsa-2.balsa-peers:8001
-            # With the namespace, for clients in others.
+            # Includes the namespace, for clients in other namespaces.
             - name: BALSA_ADVERTISE
               value: $(BALSA_ID).balsa-peers.$(POD_NAMESPACE).svc:7001
-            # Not the volume itself: many file systems have a lost+found there.
+            # A subdirectory, because many file systems have a lost+found at the root of the volume.
             - name: BALSA_DATA
               value: /data/balsa
             # The kubelet has no certificate, so its probes need an address without TLS.
             - name: BALSA_HEALTH_LISTEN
               value: 0.0.0.0:9001
-            # Until every machine of the cluster knows that this pod ends, its services send it new clients.
+            # Services keep routing new clients to a terminating pod until every machine has seen the change.
             - name: BALSA_DRAIN_MS
               value: '10000'
-            # What `balsa` asks inside a pod.
+            # The endpoints that the `balsa` CLI uses inside a pod.
             - name: BALSA_ENDPOINTS
               value: balsa-0.balsa-peers:7001,balsa-1.balsa-peers:7001,balsa-2.balsa-peers:7001
-          # It checks its files before it serves, which takes minutes where there are many gigabytes: half an hour.
+          # A node verifies its files before serving, which takes minutes with many gigabytes of data. Allow half an hour.
           startupProbe:
             httpGet: { port: health, path: /livez }
             periodSeconds: 5
             timeoutSeconds: 3
             failureThreshold: 360
-          # The process lives and its disk works. Never whether it knows a leader: a restart does not bring a majority.
+          # Checks the process and its disk, but not whether there is a leader: a restart cannot restore a majority.
           livenessProbe:
             httpGet: { port: health, path: /livez }
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # It knows a leader and can serve.
+          # Checks that the node has a leader and can serve requests.
           readinessProbe:
             httpGet: { port: health, path: /readyz }
             periodSeconds: 2
             timeoutSeconds: 3
             failureThreshold: 3
           resources:
-            # No limit of processor time: a node that is throttled for an election time-out loses its leadership.
+            # No CPU limit: a leader that is throttled for an election timeout loses its leadership.
             # A node sizes itself from its memory limit. 2Gi holds about seven million keys, and 512Mi one million.
             requests: { cpu: 500m, memory: 512Mi }
             limits: { memory: 2Gi }
@@ -114,6 +114,6 @@ spec:
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:
-        # A disk of one machine, or one that is as fast: every write waits for its fsync.
+        # Use a local disk or an equally fast one, because every write waits for an fsync.
         accessModes: [ReadWriteOnce]
         resources: { requests: { storage: 20Gi } }

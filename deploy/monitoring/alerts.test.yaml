@@ -1,5 +1,5 @@
 # promtool test rules alerts.test.yaml
-# Each alert is silent at first, and fires once the trouble has lasted. There is one sample a minute.
+# Each alert is silent at first, and fires once the problem persists. There is one sample per minute.
 rule_files: [alerts.yaml]
 
 tests:
@@ -20,7 +20,7 @@ tests:
               summary: balsa has no leader
               description: Writes and linearizable reads fail. Start or reconnect a majority of the nodes.
 
-  - name: all nodes are gone
+  - name: all nodes are down
     interval: 1m
     input_series:
       - series: up{job="balsa",instance="n1"}
@@ -50,9 +50,9 @@ tests:
           - exp_labels: { severity: warning, job: balsa, instance: n1 }
             exp_annotations:
               summary: n1 is down or not ready
-              description: Its page /readyz, or the end of its log, says why.
+              description: Check its /readyz endpoint or the end of its log for the reason.
 
-  - name: a node is cut off
+  - name: a node is partitioned
     interval: 1m
     input_series:
       - series: balsa_ready{job="balsa",instance="n1"}
@@ -65,7 +65,7 @@ tests:
           - exp_labels: { severity: warning, job: balsa, instance: n1 }
             exp_annotations:
               summary: n1 is down or not ready
-              description: Its page /readyz, or the end of its log, says why.
+              description: Check its /readyz endpoint or the end of its log for the reason.
 
   - name: data is damaged
     interval: 1m
@@ -114,7 +114,7 @@ tests:
               description: Run `balsa status` to see which, and follow docs/recovery.md.
       - { alertname: BalsaNeedsAnOperator, eval_time: 8m, exp_alerts: [] }
 
-  - name: a write never ends
+  - name: a write hangs
     interval: 1m
     input_series:
       - series: balsa_log_write_running_seconds{job="balsa",instance="n1"}
@@ -127,9 +127,9 @@ tests:
           - exp_labels: { severity: critical, job: balsa, instance: n1 }
             exp_annotations:
               summary: The disk of n1 has not finished a write for ten seconds
-              description: Look at the kernel's log, and replace the node if its disk has failed.
+              description: Check the kernel log, and replace the node if its disk has failed.
 
-  - name: a cache fills the table of leases
+  - name: a cache fills the lease table
     interval: 1m
     input_series:
       - series: balsa_leases{job="balsa",instance="n1"}
@@ -163,7 +163,7 @@ tests:
           - exp_labels: { severity: warning, job: balsa, instance: n1 }
             exp_annotations:
               summary: Syncs on n1 often take more than 100 ms
-              description: Give the node a faster disk, or one of its own.
+              description: Give the node a faster or dedicated disk.
 
   - name: keys fill the memory
     interval: 1m
@@ -217,7 +217,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: balsa, instance: n1, follower: n2 }
             exp_annotations:
-              summary: n2 stays more than 10,000 entries behind its leader
+              summary: n2 is more than 10,000 entries behind its leader
               description: It is down, or its disk or network is too slow for the load.
 
   - name: elections repeat
@@ -232,10 +232,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: balsa }
             exp_annotations:
-              summary: balsa has changed its leader more than three times in an hour
+              summary: balsa has changed leaders more than three times in an hour
               description: Unless nodes were restarted, a disk or the network is too slow for --election-ms.
 
-  - name: overload lasts
+  - name: overload persists
     interval: 1m
     input_series:
       - series: balsa_requests_failed_total{job="balsa",instance="n1",code="RESOURCE_EXHAUSTED"}
@@ -248,9 +248,9 @@ tests:
           - exp_labels: { severity: warning, job: balsa, instance: n1 }
             exp_annotations:
               summary: n1 keeps refusing requests
-              description: It has too much load, or too little disk space. The errors of its clients say which.
+              description: It is overloaded or low on disk space. Check the client errors to see which.
 
-  - name: a certificate nears its end
+  - name: a certificate is about to expire
     interval: 1m
     input_series:
       - series: balsa_certificate_expiry_timestamp_seconds{job="balsa",instance="n1",port="clients"}
@@ -263,9 +263,9 @@ tests:
           - exp_labels: { severity: warning, job: balsa, instance: n1, port: clients }
             exp_annotations:
               summary: A certificate of n1 expires within two weeks
-              description: Renew it, for example with `balsa certs renew`. The node needs no restart.
+              description: Renew it, for example with `balsa certs renew`. No restart is needed.
 
-  - name: the archive fails for days, under changing leaders
+  - name: the archive fails for days, across leader changes
     interval: 1m
     input_series:
       - series: balsa_archive_failing{job="balsa",instance="n1"}
@@ -279,11 +279,11 @@ tests:
         exp_alerts: &behind
           - exp_labels: { severity: critical, job: balsa }
             exp_annotations:
-              summary: The archive of balsa cannot be written, or stays behind
-              description: New changes could not be restored. `balsa archive status` says why.
+              summary: The archive of balsa is failing or lagging
+              description: Recent changes cannot be restored. Run `balsa archive status` for details.
       - { alertname: BalsaArchiveBehind, eval_time: 2d, exp_alerts: *behind }
 
-  - name: somebody stops the archive
+  - name: the archive is stopped
     interval: 1m
     input_series:
       - series: balsa_archive_enabled{job="balsa",instance="n1"}
@@ -298,7 +298,7 @@ tests:
               summary: The archive of balsa is off
               description: It was stopped, or the cluster was restored. Run `balsa archive start`.
 
-  - name: a standby stops, under changing leaders that do not know its lag
+  - name: a standby stops, across leader changes and with unknown lag
     interval: 1m
     input_series:
       - series: balsa_follow_failing{job="balsa",instance="n1"}
@@ -313,7 +313,7 @@ tests:
           - exp_labels: { severity: warning, job: balsa }
             exp_annotations:
               summary: The standby balsa is stalled or stopped
-              description: It receives no changes from its source. `balsa follow` says why.
+              description: It receives no changes from its source. Run `balsa follow` for details.
       - { alertname: BalsaStandbyFailing, eval_time: 22m, exp_alerts: [] }
 
   - name: a standby loses its source
@@ -328,5 +328,5 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: balsa }
             exp_annotations:
-              summary: The standby balsa stays behind its source
-              description: A promotion would lose changes. `balsa follow` says why.
+              summary: The standby balsa is lagging behind its source
+              description: A promotion would lose changes. Run `balsa follow` for details.

@@ -1,4 +1,5 @@
-# Alert rules for Prometheus. Give each cluster a job of its own with "balsa" in its name: a node that is down is known only by its job.
+# Prometheus alert rules. Give each cluster its own job with "balsa" in its name, because a node that is down can be
+# identified only by its job.
 groups:
   - name: balsa
     rules:
@@ -16,7 +17,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} is down or not ready'
-          description: Its page /readyz, or the end of its log, says why.
+          description: Check its /readyz endpoint or the end of its log for the reason.
 
       # A scrape omits the disk metrics if the disk is slow. That must not resolve the alert.
       - alert: BalsaNeedsAnOperator
@@ -38,7 +39,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'The disk of {{ $labels.instance }} has not finished a write for ten seconds'
-          description: Look at the kernel's log, and replace the node if its disk has failed.
+          description: Check the kernel log, and replace the node if its disk has failed.
 
       - alert: BalsaDiskIsSlow
         expr: histogram_quantile(0.99, rate(balsa_log_write_duration_seconds_bucket[5m])) > 0.1
@@ -46,7 +47,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Syncs on {{ $labels.instance }} often take more than 100 ms'
-          description: Give the node a faster disk, or one of its own.
+          description: Give the node a faster or dedicated disk.
 
       - alert: BalsaMemoryFillsUp
         expr: balsa_memory_budget_used_ratio > 0.8
@@ -77,14 +78,14 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.follower }} stays more than 10,000 entries behind its leader'
+          summary: '{{ $labels.follower }} is more than 10,000 entries behind its leader'
           description: It is down, or its disk or network is too slow for the load.
 
       - alert: BalsaChangesLeaders
         expr: max by (job) (increase(balsa_raft_leader_changes_total[1h])) > 3
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.job }} has changed its leader more than three times in an hour'
+          summary: '{{ $labels.job }} has changed leaders more than three times in an hour'
           description: Unless nodes were restarted, a disk or the network is too slow for --election-ms.
 
       - alert: BalsaRefusesRequests
@@ -93,23 +94,23 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} keeps refusing requests'
-          description: It has too much load, or too little disk space. The errors of its clients say which.
+          description: It is overloaded or low on disk space. Check the client errors to see which.
 
       - alert: BalsaCertificateExpires
         expr: balsa_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: { severity: warning }
         annotations:
           summary: 'A certificate of {{ $labels.instance }} expires within two weeks'
-          description: Renew it, for example with `balsa certs renew`. The node needs no restart.
+          description: Renew it, for example with `balsa certs renew`. No restart is needed.
 
-      # By job, so that a change of leader does not start the wait again.
+      # Aggregated by job, so that a leader change does not reset the timer.
       - alert: BalsaArchiveBehind
         expr: max by (job) (max_over_time(balsa_archive_failing[2m])) == 1
         for: 10m
         labels: { severity: critical }
         annotations:
-          summary: 'The archive of {{ $labels.job }} cannot be written, or stays behind'
-          description: New changes could not be restored. `balsa archive status` says why.
+          summary: 'The archive of {{ $labels.job }} is failing or lagging'
+          description: Recent changes cannot be restored. Run `balsa archive status` for details.
 
       - alert: BalsaArchiveStopped
         expr: max by (job) (balsa_archive_enabled) < max by (job) (max_over_time(balsa_archive_enabled[1d]))
@@ -125,12 +126,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The standby {{ $labels.job }} is stalled or stopped'
-          description: It receives no changes from its source. `balsa follow` says why.
+          description: It receives no changes from its source. Run `balsa follow` for details.
 
       - alert: BalsaStandbyBehind
         expr: max by (job) (balsa_follow_lag_seconds) > 60
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: 'The standby {{ $labels.job }} stays behind its source'
-          description: A promotion would lose changes. `balsa follow` says why.
+          summary: 'The standby {{ $labels.job }} is lagging behind its source'
+          description: A promotion would lose changes. Run `balsa follow` for details.

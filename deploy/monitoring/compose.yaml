@@ -1,7 +1,7 @@
-# Three nodes, with Prometheus and Grafana watching them:
+# Three nodes, monitored by Prometheus and Grafana:
 #   docker compose -f deploy/monitoring/compose.yaml up -d --build --wait
 # The dashboard is at http://127.0.0.1:3000, and the alerts are at http://127.0.0.1:9090/alerts.
-# Neither asks for a password, so their ports are published on loopback only.
+# Neither requires a password, so their ports are published on loopback only.
 name: balsa
 
 include:

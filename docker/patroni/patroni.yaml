@@ -1,4 +1,4 @@
-# What all database nodes have in common. The variables of compose.patroni.yaml say the rest.
+# Settings shared by all database nodes. The rest come from the environment in compose.patroni.yaml.
 bootstrap:
   dcs:
     ttl: 20

@@ -6,7 +6,7 @@ import { startService } from './service.ts'
 const { BALSA_ENDPOINTS = '127.0.0.1:7001', PORT = '3000' } = process.env
 
 await using client = new BalsaClient({ endpoints: BALSA_ENDPOINTS.split(',') })
-client.on('leader', ({ id }) => console.log(`${id} leads the cluster`))
+client.on('leader', ({ id }) => console.log(`${id} is the leader`))
 client.on('disconnect', (reason) => console.log(`disconnected: ${reason.message}`))
 
 await using service = await startService(client.namespace('reports/'), {

@@ -71,10 +71,10 @@ describe('the example service', () => {
 
   it('gives a job to another worker if its claim ends, and ignores the late result', async (t) => {
     const job = new EventEmitter()
-    const begun = once(job, 'begun')
+    const begun = once(job, 'started')
     const slow = await start(t, {
       async handler(_, signal) {
-        job.emit('begun')
+        job.emit('started')
         await once(signal, 'abort')
         return 'late'
       },

@@ -38,7 +38,7 @@ export async function startService(client: BalsaClient, options: ServiceOptions)
         return [200, { enabled: isEnabled(flags, name, user) }]
       case 'PUT jobs':
         if (!(await isAllowed(counters, user, jobsPerMinute)))
-          return [429, { error: 'too many jobs: wait a minute' }]
+          return [429, { error: 'too many jobs: try again in a minute' }]
         await queue.add(`${user}/${name}`, Object.fromEntries(new URLSearchParams(query)))
         return [202, { id: name }]
       case 'GET jobs': {
@@ -54,7 +54,7 @@ export async function startService(client: BalsaClient, options: ServiceOptions)
     void answer(request)
       .catch((error: unknown) => {
         onError(error)
-        return [503, { error: 'the store is unavailable: repeat the request' }] as const
+        return [503, { error: 'the store is unavailable: retry the request' }] as const
       })
       .then(([status, body]) =>
         response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(body)),

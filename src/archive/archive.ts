@@ -84,7 +84,7 @@ export class Archive {
       yield* this.#compression.gunzip(this.store.get(name))
     } catch (error) {
       if (!String((error as NodeJS.ErrnoException).code).startsWith('Z_')) throw error
-      throw damagedBackup(`${this.store.location}/${name}`, 'it cannot be decompressed', error)
+      throw damagedBackup(`${this.store.location}/${name}`, 'decompression failed', error)
     }
   }
 
@@ -93,7 +93,7 @@ export class Archive {
     const name = `${this.store.location}/${base.name}`
     for await (const part of partsOf(this.readBase(base), name))
       if (part.type === 'head') return decodeMeta(Buffer.from(part.head.meta, 'base64'))
-    throw damagedBackup(name, 'it has no head')
+    throw damagedBackup(name, 'the header is missing')
   }
 
   /** Stores all records of a span, in order. Readers hold a compressed segment in memory: keep it to some MiB. */
@@ -134,7 +134,7 @@ export class Archive {
       if (reach < to) {
         if (listings < LISTINGS) continue
         throw new DamagedDataError(
-          `${this.location} lacks the changes after revision ${reach}. Choose a revision up to that, or one from a later base on.`,
+          `${this.location} is missing the changes after revision ${reach}. Choose that revision or an earlier one, ` + 'or one at or after a later base.',
         )
       }
       const segments = catalog.segments.filter(({ first, last }) => last >= next && first - 1 <= to)

@@ -39,7 +39,7 @@ async function* blocksOf({ first, last }: Span, records: Records): AsyncGenerato
   for await (const record of records) {
     if (record.revision < previous.revision || record.revision > (previous.more ? previous.revision : last))
       throw new BrokenInvariantError(
-        `Revision ${record.revision} is out of place in the segment from ${first} to ${last}.`,
+        `Revision ${record.revision} is out of order in the segment from ${first} to ${last}.`,
       )
     previous = record
     const frame = framed(revisionRecord.encode(record))
@@ -49,7 +49,7 @@ async function* blocksOf({ first, last }: Span, records: Records): AsyncGenerato
     yield Buffer.concat(frames.splice(0))
     bytes = 0
   }
-  if (previous.more) throw new BrokenInvariantError(`A segment ends within revision ${previous.revision}.`)
+  if (previous.more) throw new BrokenInvariantError(`A segment ends in the middle of revision ${previous.revision}.`)
   if (bytes > 0) yield Buffer.concat(frames)
 }
 
@@ -74,13 +74,13 @@ export async function* decodeSegment(
   const content = bytes.subarray(0, -HASH_BYTES)
   const damaged = (what: string): Error =>
     new DamagedDataError(
-      `${name} is damaged: ${what}. Choose a revision before ${span.first - 1}, or one from a later base on.`,
+      `${name} is damaged: ${what}. Choose a revision before ${span.first - 1}, or one at or after a later base.`,
     )
   if (!createHash('sha256').update(content).digest().equals(bytes.subarray(-HASH_BYTES)))
-    throw damaged('its SHA-256 is wrong')
+    throw damaged('SHA-256 mismatch')
   const head = headOf(span)
   if (!head.equals(content.subarray(0, head.length)))
-    throw damaged('it holds other revisions than its name says')
+    throw damaged('its revisions do not match its name')
   for (const block of framesOf(content.subarray(head.length))) {
     const records = await compression.inflate(block)
     for (const frame of framesOf(records)) yield revisionRecord.decode(frame)

@@ -5,51 +5,51 @@
 const ADVICE: readonly (readonly [cause: RegExp, advice: string])[] = [
   [
     /this port has TLS/,
-    'Write https:// in --endpoints or BALSA_ENDPOINTS. If the cluster has its own certificate authority, give its ca.crt with --tls-ca.',
+    'Use https:// in --endpoints or BALSA_ENDPOINTS. ' + 'If the cluster has its own certificate authority, pass its ca.crt with --tls-ca.',
   ],
   [
     /(?<!perhaps )this port has no TLS/,
-    'Leave out https://, the --tls-… options and the BALSA_CLIENT_TLS_… variables: each of them turns TLS on.',
+    'Remove https://, the --tls-… options and the BALSA_CLIENT_TLS_… variables: each of them turns on TLS.',
   ],
   [
-    /the server's certificate is refused: [^:]*not trusted here/,
-    "Give the authority that issued the nodes' certificates: --tls-ca ca.crt, or BALSA_CLIENT_TLS_CA.",
+    /the server certificate was rejected: [^:]*not trusted/,
+    "Specify the CA that issued the nodes' certificates with --tls-ca ca.crt or BALSA_CLIENT_TLS_CA.",
   ],
   [
-    /the server's certificate is refused/,
-    "Check this machine's clock. If it is right, the node needs a new certificate: see `balsa help certs`.",
+    /the server certificate was rejected/,
+    "Check this machine's clock. If it is correct, the node needs a new certificate: see `balsa help certs`.",
   ],
   [
-    /the server's certificate is for another name/,
-    'Use one of its names in --endpoints, or give the node a certificate for this one: see `balsa help certs`.',
+    /the server certificate is not valid for/,
+    "Use one of the certificate's names in --endpoints, or issue a certificate for this name: see `balsa help certs`.",
   ],
   [
-    /this port asks for a certificate/,
-    'Show yours with --tls-cert and --tls-key, or BALSA_CLIENT_TLS_CERT and BALSA_CLIENT_TLS_KEY.',
+    /this port (?:requires a client|asks for a) certificate/,
+    'Provide a client certificate with --tls-cert and --tls-key, ' + 'or BALSA_CLIENT_TLS_CERT and BALSA_CLIENT_TLS_KEY.',
   ],
   [
-    /the certificate that was shown is refused: the list/,
-    'The node needs a valid list in its --tls-crl: see `balsa help certs`.',
+    /the client certificate was rejected: the revocation list|the certificate that was shown is refused: the list/,
+    'The node needs a valid revocation list in --tls-crl: see `balsa help certs`.',
   ],
   [
-    /the certificate that was shown is refused/,
-    '--tls-cert needs a valid client certificate from an authority that the nodes trust: see `balsa help certs`.',
+    /the client certificate was rejected|the certificate that was shown is refused/,
+    '--tls-cert must be a valid client certificate from a CA that the nodes trust: see `balsa help certs`.',
   ],
   [
-    /this cluster asks who you are/,
-    'Say it with BALSA_USER=name:password or BALSA_TOKEN, or with --user or --token.',
+    /authentication required|this cluster asks who you are/,
+    'Set BALSA_USER=name:password or BALSA_TOKEN, or pass --user or --token.',
   ],
   [
-    /the user or the password is wrong/,
-    'Correct --user or BALSA_USER. An administrator can set a new password with `balsa user password`.',
+    /invalid user name or password|the user or the password is wrong/,
+    'Check --user or BALSA_USER. An administrator can reset the password with `balsa user password`.',
   ],
   [
-    /the token (?:is wrong|has expired)/,
-    'Get one with `balsa user token --user name:password`, and put it in BALSA_TOKEN or --token.',
+    /the token (?:is invalid|is wrong|has expired)/,
+    'Get a new token with `balsa user token --user name:password`, and pass it in BALSA_TOKEN or --token.',
   ],
   [
     /there is no user/,
-    'Log in as another one with --user or BALSA_USER, or have it added with `balsa user add`.',
+    'Log in as a different user with --user or BALSA_USER, or ask an administrator to run `balsa user add`.',
   ],
 ]
 

@@ -20,11 +20,11 @@ export interface MomentFlags {
 /** Adds `--at`, `--revision` and `--base` to a command. */
 export function addMomentOptions(command: Command): Command {
   return command
-    .addOption(timeOption('--at <time>', 'the moment in the archive').conflicts('revision'))
-    .option('--revision <revision>', 'the moment as the last revision that it includes', parseRevision)
+    .addOption(timeOption('--at <time>', 'restore point as a time').conflicts('revision'))
+    .option('--revision <revision>', 'restore point as the last revision to include', parseRevision)
     .option(
       '--base <revision>',
-      'use no base after this revision, to get around a damaged one',
+      'ignore base backups after this revision, to work around a damaged one',
       parseRevision,
     )
 }
@@ -33,7 +33,7 @@ export function addMomentOptions(command: Command): Command {
 export function timeOption(flags: string, description: string): Option {
   return new Option(
     flags,
-    `${description}: 5m (ago), 10:31, '2026-12-24 10:31', 2026-12-24T10:31Z`,
+    `${description}, such as 5m (ago), 10:31, '2026-12-24 10:31' or 2026-12-24T10:31Z`,
   ).argParser((text) => parseTime(text))
 }
 
@@ -63,14 +63,13 @@ export async function openTimeline(
   if (found.length === 1) return found[0]!
   if (found.length === 0) {
     throw new UsageError(
-      `${store.location} has no archive, or its first base is not complete yet. ` +
-        'Name the place that `balsa archive start` was given, as this machine reaches it',
+      `${store.location} has no archive, or its first base backup is not complete yet. ` + 'Specify the target of `balsa archive start`, as seen from this machine',
     )
   }
   const lines = found
     .sort((a, b) => b.end.timeMs - a.end.timeMs)
     .map(({ archive, extent }) => `\n  ${quote(archive.location)}  ${extent}`)
-  throw new UsageError(`${store.location} has ${found.length} archives. Name one:${lines.join('')}`)
+  throw new UsageError(`${store.location} has ${found.length} archives. Specify one:${lines.join('')}`)
 }
 
 /** Finds the moment that the options ask for; by default the newest. */
@@ -78,7 +77,7 @@ export async function chooseMoment(timeline: Timeline, { at, revision, base }: M
   if (at === undefined) return timeline.atRevision(revision ?? timeline.end.revision, base)
   if (at <= Math.max(Date.now(), timeline.end.timeMs)) return await timeline.atTime(at, base)
   throw new InvalidArgumentError(
-    `${formatTime(at)} is in the future. Check the zone, or leave out --at for the newest moment.`,
+    `${formatTime(at)} is in the future. Check the time zone, or omit --at for the latest state.`,
     {
       reason: 'FUTURE_REVISION',
     },
@@ -89,7 +88,7 @@ export async function chooseMoment(timeline: Timeline, { at, revision, base }: M
 export function momentWords({ end }: Timeline, { revision }: Moment, { at }: MomentFlags): string {
   // An idle cluster and an archive that has stopped look the same, so the user has to know where it ends.
   const newest =
-    revision === end.revision ? ` (the newest: the archive ends at ${formatTime(end.timeMs)})` : ''
+    revision === end.revision ? ` (the latest: the archive ends at ${formatTime(end.timeMs)})` : ''
   return `${at === undefined ? '' : `${formatTime(at)}, which is `}revision ${revision}${newest}`
 }
 

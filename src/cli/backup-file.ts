@@ -28,7 +28,7 @@ export async function openBackupFile(
 ): Promise<BackupSource> {
   if (path === '-' || path === '/dev/stdin') {
     const stdin = standardInput(context)
-    if (stdin.isTTY === true) throw new UsageError('a backup cannot be read from a terminal: name a file')
+    if (stdin.isTTY === true) throw new UsageError('cannot read a backup from a terminal: specify a file')
     return { name: 'standard input', size: 0, bytes: until(stdin as AsyncIterable<Uint8Array>, signal) }
   }
   try {
@@ -111,7 +111,7 @@ export async function openSeekable({ name, size, bytes }: BackupSource): Promise
     await file?.close()
     if (!(error instanceof Error && 'syscall' in error)) throw error
     throw new UsageError(
-      `${name} cannot be copied to ${tmpdir()}: ${error.message}. Name an uncompressed file, or set TMPDIR`,
+      `cannot copy ${name} to ${tmpdir()}: ${error.message}. Use an uncompressed file, or set TMPDIR`,
     )
   }
 }
@@ -156,7 +156,7 @@ export function summaryWords({ head, meta, tally }: BackupSummary): string {
   const sessions = `${tally.sessions} ${tally.sessions === 1 ? 'session' : 'sessions'}`
   return (
     `cluster "${head.clusterName}" at revision ${meta.revision}: ${keys}, ${sessions}, ` +
-    `made by ${head.nodeId} on ${head.createdAt}`
+    `created by ${head.nodeId} on ${head.createdAt}`
   )
 }
 

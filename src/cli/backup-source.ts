@@ -15,7 +15,7 @@ export async function askForBackup(
   { endpoints, timeoutMs, tls, login, isTimeoutGiven }: GlobalOptions,
   signal?: AbortSignal,
 ): Promise<BackupStream> {
-  let waitsFor = 'No node has answered yet'
+  let waitsFor = 'Waiting for a node to respond'
   const wait = explainWait(context.stderr, () => waitsFor)
   try {
     return await context.openBackup(endpoints, {
@@ -23,7 +23,7 @@ export async function askForBackup(
       signal,
       tls,
       login,
-      taken: (endpoint) => (waitsFor = `${endpoint} is preparing the copy: it writes its state to its disk`),
+      onAccepted: (endpoint) => (waitsFor = `${endpoint} is preparing the backup by writing its state to disk`),
     })
   } finally {
     wait[Symbol.dispose]()

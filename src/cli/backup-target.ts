@@ -58,12 +58,12 @@ export async function openBackupTarget(
   const descriptor = name === '-' || name === '/dev/stdout' ? 1 : Number(DESCRIPTOR.exec(name)?.[1] ?? -1)
   if (descriptor === 1) {
     if (context.stdout.isTTY !== true) return new StreamTarget(context.stdout, options.signal, true)
-    throw new UsageError('a backup cannot be written to a terminal: name a file, or use a pipe')
+    throw new UsageError('cannot write a backup to a terminal: specify a file, or use a pipe')
   }
   if (descriptor >= 0) return new StreamTarget(streamOn(descriptor, name), options.signal)
   const path = await resolveLink(name)
   const found = await stat(path).catch(() => undefined)
-  if (found?.isDirectory()) throw new UsageError(`${name} is a directory: name a file in it`)
+  if (found?.isDirectory()) throw new UsageError(`${name} is a directory: specify a file name`)
   if (found?.isFIFO()) return new StreamTarget(await openPipe(path, context, options.signal), options.signal)
   if (found !== undefined && !found.isFile()) {
     return new StreamTarget(createWriteStream('', { fd: openOr(path, constants.O_WRONLY) }), options.signal)
@@ -179,7 +179,7 @@ class StreamTarget implements BackupTarget {
       this.#signal.addEventListener('abort', end, { once: true })
       begin((error) => {
         this.#signal.removeEventListener('abort', end)
-        if (error) reject(writeFailure(error, 'The backup cannot be passed on'))
+        if (error) reject(writeFailure(error, 'Cannot write the backup'))
         else resolve()
       })
     })
@@ -215,8 +215,7 @@ function streamOn(fd: number, name: string): Writable {
     return createWriteStream('', { fd })
   } catch (error) {
     throw new UsageError(
-      `${name} cannot be written: ${(error as Error).message}. ` +
-        'npx passes on only standard output: with npx, write to -',
+      `${name} cannot be written: ${(error as Error).message}. ` + 'npx does not pass on extra file descriptors, so use - for standard output',
     )
   }
 }
@@ -251,7 +250,7 @@ async function nameIt(partial: string, path: string): Promise<void> {
 }
 
 function taken(path: string): UsageError {
-  return new UsageError(`${path} already exists. Name another file, or replace it with --force`)
+  return new UsageError(`${path} already exists. Choose another file, or use --force to overwrite it`)
 }
 
 function notWritable(path: string, error: unknown): UsageError {

@@ -248,25 +248,23 @@ function assertNoHint(args: readonly string[], program: Command): void {
 
 function notText(word: string): UsageError {
   return new UsageError(
-    `"${word}" is not UTF-8, or contains the character U+FFFD, which stands for lost bytes. Give keys and values ` +
-      'with --hex or --base64, or write - and send the value to standard input. A file needs another name',
+    `"${word}" is not UTF-8, or contains the replacement character U+FFFD. Pass keys and values ` + 'with --hex or --base64, or use - to read the value from standard input. If it is a file, rename it',
   )
 }
 
 function withoutValue(flag: string, command: Command): UsageError {
   const name = command.name()
   return new UsageError(
-    `${flag} needs a value: see balsa help ${name}. If it is itself a key or value, write: balsa ${name} -- KEY …`,
+    `${flag} requires a value: see balsa help ${name}. If it is meant as a key or value, use: balsa ${name} -- KEY …`,
   )
 }
 
 function misplaced(flag: string, command: Command): UsageError {
   const name = command.name()
   const way = ASKS_FOR_HELP.test(flag)
-    ? `For help write: balsa help ${name}`
-    : 'Options go before the first key or after everything else'
+    ? `For help, run: balsa help ${name}`
+    : 'Options go before the first key or after the last argument'
   return new UsageError(
-    `${flag} can be an option or a key or value, so nothing was done. ${way}. ` +
-      `Keys and values that look like options go after "--": balsa ${name} -- KEY …`,
+    `${flag} could be either an option or a key or value, so nothing was done. ${way}. ` + `Keys and values that look like options go after "--": balsa ${name} -- KEY …`,
   )
 }

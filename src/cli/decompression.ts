@@ -58,21 +58,21 @@ async function* unzip(source: BackupSource & AsyncDisposable): AsyncGenerator<Ui
       yield piece
     }
     // The library does not check this, and etcd's database file has no checksum of its own.
-    if (checksum !== entry.crc32) throw new Error('wrong CRC-32')
+    if (checksum !== entry.crc32) throw new Error('CRC-32 mismatch')
   } catch (error) {
     throw error instanceof UsageError ? error : damaged(source.name, 'zip', error)
   }
 }
 
 async function onlyFile(zip: ZipFile, name: string): Promise<Entry> {
-  const refused = (why: string) => new UsageError(`${name} ${why}: unzip it, and name the backup or snapshot`)
+  const refused = (why: string) => new UsageError(`${name} ${why}: unzip it, and specify the backup or snapshot file`)
   let found: Entry | undefined
   for await (const entry of zip.eachEntry()) {
     if (NOT_A_FILE.test(entry.fileName)) continue
     if (found !== undefined) throw refused('contains more than one file')
     found = entry
   }
-  if (found === undefined) throw new UsageError(`${name} is a zip file with no file in it`)
+  if (found === undefined) throw new UsageError(`${name} is an empty zip file`)
   if (!found.canDecodeFileData()) throw refused('is encrypted, or uses an unsupported compression method')
   return found
 }

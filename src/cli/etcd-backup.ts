@@ -54,7 +54,7 @@ export function convertFile(path: string, conversion: Conversion): Promise<Backu
       begun(head, format, { mirroring }) {
         checkComplete(mirroring, name, conversion)
         if (format === BACKUP_WITH_PACKS)
-          throw new UsageError(`${name} has an older format: restore it, and back up the new cluster`)
+          throw new UsageError(`${name} is in an older format: restore it, then back up the new cluster`)
         writer.begin(Buffer.from(head.meta, 'base64'))
       },
     })
@@ -72,8 +72,7 @@ async function convert(
   if (writer.authEnabled) {
     await write(
       context.stderr,
-      "Access control is on, and etcd cannot check Balsa's passwords. Set them again there with a client certificate " +
-        'for root, or write the file with --disable-auth.\n',
+      "Access control is on, and etcd cannot verify Balsa's passwords. Reset them in etcd using a client " + 'certificate for root, or write the file with --disable-auth.\n',
     )
   }
   return summary

@@ -31,13 +31,12 @@ export function describeSnapshot(
     .filter(({ name, options }) => options?.noPassword !== true && !withPassword.includes(name))
     .map(({ name }) => name)
   const warning =
-    "etcd's passwords cannot be carried over. Once the cluster runs, set them with `balsa user password NAME -` for " +
+    "etcd's passwords cannot be carried over. Once the cluster is running, set them with `balsa user password NAME -` for " +
     needPassword.map((name) => JSON.stringify(name)).join(', ')
   const unchecked =
-    `${snapshot.name} has no checksum, like etcd's member/snap/db, so damage to its values cannot be detected. ` +
-    'It may lack the last writes, which etcd keeps in its WAL, and is consistent only if etcd was stopped when it was copied.'
+    `${snapshot.name} has no checksum (like etcd's member/snap/db), so damaged values cannot be detected. ` + 'It may be missing the latest writes, which etcd keeps in its WAL, and is consistent only if etcd ' + 'was stopped when it was copied.'
   return {
-    words: `a snapshot of etcd at revision ${revision}: ${counted.join(', ')}`,
+    words: `an etcd snapshot at revision ${revision}: ${counted.join(', ')}`,
     json: {
       etcd: {
         revision,

@@ -11,7 +11,7 @@ export interface IncompleteFlag {
 
 /** The option for `IncompleteFlag`. */
 export function allowIncompleteOption(): Option {
-  return new Option('--allow-incomplete', 'accept a standby that has not finished copying its source')
+  return new Option('--allow-incomplete', 'accept data from a standby that has not finished copying its source')
 }
 
 /** Says that a state is a standby's incomplete copy; undefined if it is not. */

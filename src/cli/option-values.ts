@@ -9,8 +9,8 @@ export function wholeNumber(lowest: number, highest = Infinity, what = ''): (tex
   return (text) => {
     const value = /^\d+$/.test(text) ? Number(text) : Number.NaN
     if (Number.isSafeInteger(value) && value >= lowest && value <= highest) return value
-    const range = highest === Infinity ? '' : ` to ${highest}`
-    throw new InvalidArgumentError(`Give ${what}a whole number from ${lowest}${range}.`)
+    const range = highest === Infinity ? `of at least ${lowest}` : `from ${lowest} to ${highest}`
+    throw new InvalidArgumentError(`Expected ${what}an integer ${range}.`)
   }
 }
 
@@ -27,7 +27,7 @@ export const parseRevision = wholeNumber(1, Infinity, 'a revision: ')
 export function parseDirectory(text: string): string {
   const found = shellPath(text)
   if (found === undefined || existsSync(text)) return text
-  throw new InvalidArgumentError(`It ${found.why}. Give ${found.meant}`)
+  throw new InvalidArgumentError(`It ${found.why}. Use ${found.meant}`)
 }
 
 /** An option that takes a duration of at most `longestDays`. Its value is in milliseconds. @param leastMs 0 or 1 */
@@ -48,9 +48,9 @@ export function formerName(option: Option, flags: string): Option {
 function parseDuration(text: string, longestDays = 1, leastMs = 1): number {
   const value = durationMs(text)
   if (value === undefined)
-    throw new SettingProblem('Give a number with its unit: 500ms, 5s, 1m, 4m30s, 7d or 2w.')
+    throw new SettingProblem('Expected a number with a unit, such as 500ms, 5s, 1m, 4m30s, 7d or 2w.')
   if (value < leastMs || value > longestDays * TIME_UNITS.d)
-    throw new SettingProblem(`Give ${leastMs}ms to ${longestDays}d.`)
+    throw new SettingProblem(`Expected a duration from ${leastMs}ms to ${longestDays}d.`)
   return value
 }
 

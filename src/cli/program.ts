@@ -4,7 +4,7 @@ import { type Commands, group } from './run.ts'
 /** The commands that talk to a running cluster. The shell has them, too. */
 const CLIENT_COMMANDS: Commands = Object.freeze({
   ...group('Read and write keys:', STORE_COMMANDS),
-  ...group('Copy many keys:', {
+  ...group('Bulk operations:', {
     copy: async () => (await import('./commands/copy.ts')).addCopy,
     move: async () => (await import('./commands/copy.ts')).addMove,
     export: async () => (await import('./commands/export.ts')).addExport,
@@ -50,7 +50,7 @@ export const COMMANDS: Commands = Object.freeze({
     chaos: async () => (await import('./commands/chaos.ts')).addChaos,
     maelstrom: async () => (await import('./commands/maelstrom.ts')).addMaelstrom,
   }),
-  ...group('At the prompt:', {
+  ...group('Interactive use:', {
     shell: async () => (await import('./commands/shell.ts')).shellOf(CLIENT_COMMANDS),
     completion: async () => (await import('./commands/completion.ts')).completionOf(COMMANDS),
   }),

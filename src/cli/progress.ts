@@ -45,7 +45,7 @@ class Bar implements Progress {
   constructor(stream: Writable, what: string, total: number) {
     this.#bar = new cliProgress.SingleBar({
       stream,
-      format: total === 0 ? `${what} {text}` : `${what} {bar} {percentage} % {text}`,
+      format: total === 0 ? `${what} {text}` : `${what} {bar} {percentage}% {text}`,
       barCompleteChar: '\u2588',
       barIncompleteChar: '\u2591',
       barsize: 30,

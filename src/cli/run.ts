@@ -19,8 +19,8 @@ Examples:
   balsa cas greeting hello goodbye    balsa delete greeting
   echo hello | balsa put greeting -   balsa status
 
-Exit codes: 0 done, 1 not found or condition not met, 2 wrong usage,
-3 unavailable, timed out or unknown. \`balsa help serve\` has those of a node.`
+Exit codes: 0 success, 1 not found or condition not met, 2 usage error,
+3 unavailable, timed out or outcome unknown. For nodes, see \`balsa help serve\`.`
 
 /**
  * Runs the program.
@@ -78,7 +78,7 @@ export function newProgram({ stdout, stderr, version, buildCommit }: CliContext)
     .description('A small, trustworthy key-value store replicated by Raft.')
     .version(formatBuild({ version, buildCommit }))
     .commandsGroup('Help:')
-    .helpCommand('help [command]', 'show the arguments and options of a command')
+    .helpCommand('help [command]', 'show help for a command')
     .configureHelp({ showGlobalOptions: true, subcommandTerm, subcommandDescription })
     .showSuggestionAfterError()
     .addHelpText('after', EXAMPLES)

@@ -8,8 +8,8 @@ import { UsageError } from './failure.ts'
  */
 export function splitWords(line: string): string[] {
   const { words, last, openQuote, quoteColumn, endsInBackslash } = readLine(line)
-  if (openQuote !== undefined) throw new UsageError(`the ${openQuote} in column ${quoteColumn} is not closed`)
-  if (endsInBackslash) throw new UsageError('the line ends in a backslash; write \\\\ for one')
+  if (openQuote !== undefined) throw new UsageError(`unterminated ${openQuote} in column ${quoteColumn}`)
+  if (endsInBackslash) throw new UsageError('the line ends in a backslash; use \\\\ for a literal one')
   return last === undefined ? words : [...words, last]
 }
 

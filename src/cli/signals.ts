@@ -75,7 +75,7 @@ export class InterruptedError extends Error {
   readonly exitCode: number
 
   constructor(signal: string) {
-    super(`ended by ${signal} before it had finished`)
+    super(`interrupted by ${signal}`)
     this.exitCode = 128 + (constants.signals[signal as NodeJS.Signals] ?? 0)
   }
 }

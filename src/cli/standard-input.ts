@@ -10,10 +10,10 @@ import { UsageError } from './failure.ts'
 export function standardInput({ stdin, shellClient }: CliContext): CliContext['stdin'] {
   if (shellClient !== undefined)
     throw new UsageError(
-      '"-" would read standard input, which the shell itself reads; for a dash write --hex 2d',
+      '"-" cannot read standard input in the shell; for a literal dash, use --hex 2d',
     )
   if (stdin.isTTY === true || stdin.fd === undefined || isSource(stdin.fd)) return stdin
-  throw new UsageError('"-" reads standard input, but there is none')
+  throw new UsageError('"-" reads from standard input, but it is closed or not readable')
 }
 
 /** The longest accepted standard input, in bytes. Far more than any request can have. */
@@ -23,14 +23,14 @@ const LONGEST_INPUT = 256 * 1024 * 1024
 export async function readStandardInput(context: CliContext): Promise<Buffer> {
   const stdin = standardInput(context)
   if (stdin.isTTY === true) {
-    await write(context.stderr, 'Type the value, then press ctrl-D on a new line.\n')
+    await write(context.stderr, 'Type the value, then press Ctrl-D on a new line.\n')
   }
   const chunks: Buffer[] = []
   let length = 0
   for await (const chunk of stdin) {
     const bytes = Buffer.from(chunk as Uint8Array | string)
     length += bytes.length
-    if (length > LONGEST_INPUT) throw new UsageError('standard input is too long for a value')
+    if (length > LONGEST_INPUT) throw new UsageError('standard input is too large for a value')
     chunks.push(bytes)
   }
   return Buffer.concat(chunks)

@@ -43,7 +43,7 @@ async function usable<T>(path: string, work: () => T | Promise<T>): Promise<T> {
     if (error instanceof TextError) throw new UsageError(`${sourceName(path)}: ${error.message}`)
     if (!(error instanceof Error && 'syscall' in error)) throw error
     const found = shellPath(path)
-    const hint = found === undefined ? '' : `. The name ${found.why}: give ${found.meant}`
+    const hint = found === undefined ? '' : `. The name ${found.why}: use ${found.meant}`
     throw new UsageError(`${sourceName(path)} cannot be read: ${error.message}${hint}`)
   }
 }

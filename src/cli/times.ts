@@ -30,7 +30,7 @@ export function parseTime(text: string, nowMs = Date.now()): number {
   } = TIME.exec(plain)?.groups ?? {}
   if (day === undefined && hour === undefined) {
     throw new InvalidArgumentError(
-      "Give an age such as 5m or 1h30m, or a time such as 10:31, 'yesterday 10:31', '2026-12-24 10:31:05' or 2026-12-24T10:31Z.",
+      "Expected an age such as 5m or 1h30m, or a time such as 10:31, 'yesterday 10:31', " + "'2026-12-24 10:31:05' or 2026-12-24T10:31Z.",
     )
   }
   if (hour === undefined && /^[+-]/.test(zone ?? '')) {
@@ -53,7 +53,7 @@ function parseDay(day: string): number {
   const ms = Date.parse(day)
   // Date takes February 30 for a day in March.
   if (!Number.isNaN(ms) && new Date(ms).toISOString().startsWith(day)) return ms
-  throw new InvalidArgumentError(`There is no day ${day}. Give year-month-day.`)
+  throw new InvalidArgumentError(`${day} is not a valid date. Expected YYYY-MM-DD.`)
 }
 
 /** Finds the instant at which clocks showed a time. Where summer time begins there is none, and where it ends there are two. */
@@ -62,8 +62,7 @@ function instantOf(wallMs: number, offsetAt: (ms: number) => number): number {
   const fitting = offsets.filter((offset) => offsetAt(wallMs - offset) === offset)
   if (fitting.length === 1) return wallMs - fitting[0]!
   throw new InvalidArgumentError(
-    `The clocks were changed, and ${fitting.length === 0 ? 'skipped this time' : 'showed this time twice'}. ` +
-      `Add the zone: ${offsets.map(formatOffset).join(' or ')}.`,
+    `This time ${fitting.length === 0 ? 'was skipped' : 'occurred twice'} because of a clock change. ` + `Add the time zone offset: ${offsets.map(formatOffset).join(' or ')}.`,
   )
 }
 

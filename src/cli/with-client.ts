@@ -57,7 +57,7 @@ export async function withClient(
 function explained(error: unknown, problem: string): unknown {
   if (!(error instanceof BalsaError)) return error
   if (!error.outcomeUnknown) return new UnavailableError(problem, { cause: error })
-  return new OutcomeUnknownError(`${problem}. The write may or may not have happened`, { cause: error })
+  return new OutcomeUnknownError(`${problem}. The write may or may not have been applied`, { cause: error })
 }
 
 /** Prints the result as one line of JSON with `--json`, else the words. */
@@ -138,10 +138,10 @@ function problemOf({ nodes }: ClusterStatus): string | undefined {
   )
   // Only the answer tells who is behind a single address.
   if (nodes.length === 1 && nodes[0]!.id === '')
-    return nodes[0]!.health.replace(/^unreachable: /, 'no node answers: ')
+    return nodes[0]!.health.replace(/^unreachable: /, 'no node is reachable: ')
   // A node that runs, but with which TLS fails, says more than those that are down.
   const refused = silent.find(({ health }) => accessAdvice(health) !== undefined)
   const cause = refused?.health.replace(/^unreachable:/, ';') ?? ''
-  if (answering === 0) return `no node answers: ${names.join(', ')}${cause}`
-  return `${answering} of ${nodes.length} nodes answer, ${needed} are needed; silent: ${names.join(', ')}${cause}`
+  if (answering === 0) return `no node is reachable: ${names.join(', ')}${cause}`
+  return `${answering} of ${nodes.length} nodes reachable, ${needed} required; unreachable: ${names.join(', ')}${cause}`
 }

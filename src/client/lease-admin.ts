@@ -89,14 +89,14 @@ export function revokeLease(
 }
 
 function queryOf({ ids, keys = false }: LeasesOptions): LeaseQuery {
-  if (ids === undefined && keys) throw new InvalidArgumentError('keys are listed only for the leases in ids')
+  if (ids === undefined && keys) throw new InvalidArgumentError('the keys option requires ids')
   if (ids !== undefined && (!Array.isArray(ids) || ids.length > MAX_REQUEST_ITEMS))
-    throw new InvalidArgumentError(`ids must be an array of at most ${MAX_REQUEST_ITEMS} ids of leases`)
+    throw new InvalidArgumentError(`ids must be an array of at most ${MAX_REQUEST_ITEMS} lease ids`)
   return { leases: ids?.map(numberOf) ?? [], keys, renew: false }
 }
 
 function numberOf(leaseId: string): bigint {
   const { lease } = leaseOf({ leaseId })
-  if (lease === undefined) throw new InvalidArgumentError('the id of the lease is missing')
+  if (lease === undefined) throw new InvalidArgumentError('a lease id is required')
   return lease
 }

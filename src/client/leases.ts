@@ -89,7 +89,7 @@ export class LeaseHolder {
     // The new cluster may have given away what these leases protect.
     cluster.onRestored((cause) => {
       for (const held of this.#held)
-        this.#lose(held, new AbortedError(`lease ${held.id} has ended: the cluster was restored`, { cause }))
+        this.#lose(held, new AbortedError(`lease ${held.id} was lost: the cluster was restored`, { cause }))
     })
   }
 
@@ -200,7 +200,7 @@ export class LeaseHolder {
 
   #renewed(leases: readonly Held[], found: readonly LeaseStatus[], sentAt: number): void {
     for (const [i, held] of leases.entries()) {
-      if (!found[i]?.ttlMs) this.#lose(held, new AbortedError(`lease ${held.id} has ended`))
+      if (!found[i]?.ttlMs) this.#lose(held, new AbortedError(`lease ${held.id} has expired or was revoked`))
       else {
         held.sentAt = sentAt
         held.renewAt = sentAt + held.ttlMs * RENEW_AFTER

@@ -39,7 +39,7 @@ export async function askMembers(
   request: MembersRequest,
   timeoutMs: number,
 ): Promise<MembersResponse> {
-  let last: unknown = new UnavailableError('no endpoint was given')
+  let last: unknown = new UnavailableError('no endpoints specified')
   for (const endpoint of endpoints) {
     try {
       return await connector.askMembers(endpoint, request, timeoutMs)

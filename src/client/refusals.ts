@@ -15,7 +15,7 @@ export function refusalOf(endpoint: string, { code, details }: StreamStatus): Ba
     case status.PERMISSION_DENIED:
       return new PermissionDeniedError(`${endpoint}: ${details}`)
     case status.UNIMPLEMENTED:
-      return new InvalidArgumentError(`${endpoint} does not serve clients of Balsa: ${details}`)
+      return new InvalidArgumentError(`${endpoint} is not a Balsa client endpoint: ${details}`)
     default:
       return undefined
   }

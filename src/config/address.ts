@@ -16,10 +16,10 @@ export function parseAddress(text: string, lowestPort: 0 | 1 = 1): HostPort {
   const host = match?.[1] ?? match?.[2]
   const port = Number(match?.[3])
   if (host === undefined) {
-    throw new SettingProblem(`"${text}" is not host:port; give for example 127.0.0.1:7001 or [::1]:7001`)
+    throw new SettingProblem(`"${text}" is not host:port; use an address such as 127.0.0.1:7001 or [::1]:7001`)
   }
   if (port > 65_535 || port < lowestPort) {
-    throw new SettingProblem(`"${text}" has the port ${port}; give one from ${lowestPort} to 65535`)
+    throw new SettingProblem(`"${text}" has invalid port ${port}; expected ${lowestPort} to 65535`)
   }
   return { host, port }
 }

@@ -50,7 +50,7 @@ export function either<T extends string>(words: readonly [T, T], description: st
     defaultValue: first,
     parse(given) {
       const word = words.find((each) => each === given)
-      if (word === undefined) throw new SettingProblem(`"${given}" is neither ${first} nor ${second}`)
+      if (word === undefined) throw new SettingProblem(`"${given}" is not a valid choice; expected ${first} or ${second}`)
       return word
     },
   }
@@ -99,7 +99,7 @@ function wholeNumber(
           `"${given}" is not a whole number${unit}${isTime ? ' or a duration such as 4m30s' : ''}`,
         )
       if (number < lowest || number > highest)
-        throw new SettingProblem(`${number} is out of range; give ${lowest} to ${highest}${unit}`)
+        throw new SettingProblem(`${number} is out of range; expected a number${unit} from ${lowest} to ${highest}`)
       return number
     },
   }
@@ -108,7 +108,7 @@ function wholeNumber(
 /** A number of bytes, which may be given with a unit. */
 export function bytes(
   value: number,
-  range: readonly [lowest: number, highest: number],
+  range: readonly [min: number, max: number],
   description: string,
 ): Setting<number> {
   return {
@@ -141,12 +141,12 @@ function parseBytes(text: string, lowest: number, highest: number): number {
     /^(\d+(?:\.\d+)?|[1-9]\d{0,2}(?:,\d{3})+)\s*([A-Za-z]*)$/.exec(text.trim()) ?? []
   const scale = [...UNITS, ...DECIMAL_UNITS].find(([name]) => name.toLowerCase() === unit.toLowerCase())?.[1]
   if (digits === undefined || scale === undefined || (scale === 1 && digits.includes('.'))) {
-    throw new SettingProblem(`"${text}" is not a number of bytes; give for example 1048576, 1MiB or 1.5GiB`)
+    throw new SettingProblem(`"${text}" is not a valid size; use a value such as 1048576, 1MiB or 1.5GiB`)
   }
   const value = Math.round(Number(digits.replaceAll(',', '')) * scale)
   if (value < lowest || value > highest) {
     throw new SettingProblem(
-      `${text.trim()} is out of range; give ${formatBytes(lowest)} to ${formatBytes(highest)}`,
+      `${text.trim()} is out of range; expected ${formatBytes(lowest)} to ${formatBytes(highest)}`,
     )
   }
   return value
@@ -161,7 +161,7 @@ function formatBytes(bytes: number): string {
 /** Returns the text. Throws a SettingProblem if it is empty, or begins or ends with a space. */
 export function notEmpty(given: string): string {
   const trimmed = given.trim()
-  if (trimmed === '') throw new SettingProblem('it is empty')
-  if (trimmed !== given) throw new SettingProblem(`"${given}" begins or ends with a space; remove it`)
+  if (trimmed === '') throw new SettingProblem('must not be empty')
+  if (trimmed !== given) throw new SettingProblem(`"${given}" has leading or trailing whitespace; remove it`)
   return given
 }

@@ -94,7 +94,7 @@ export const SETTINGS = Object.freeze({
     'Client address of any member of the cluster to join. Ignored once the node has data.',
     dialAddress,
   ),
-  joinAs: either(['voter', 'learner'], 'Role after `--join`. A learner gets all data but does not vote.'),
+  joinAs: either(['voter', 'learner'], 'Role after `--join`. A learner receives all data but does not vote.'),
   clusterName: {
     ...text(
       'name',
@@ -117,7 +117,7 @@ export const SETTINGS = Object.freeze({
   followTlsCert: optional('file', 'none', 'Client certificate for the source cluster.'),
   followTlsKey: optional('file', 'none', 'Private key for `--follow-tls-cert`.'),
   followUser: optional('name', 'none', 'User name for the source cluster.'),
-  followPasswordFile: optional('file', 'none', 'File with the password of `--follow-user`.'),
+  followPasswordFile: optional('file', 'none', 'File containing the password for `--follow-user`.'),
   heartbeatMs: milliseconds(100, 60_000, 'Heartbeat interval.'),
   electionMs: milliseconds(
     1000,
@@ -129,7 +129,7 @@ export const SETTINGS = Object.freeze({
   maxValueBytes: bytes(
     1.5 * MIB,
     [1, MAX_VALUE_BYTES],
-    'Maximum value size. If only `--max-request-bytes` is set, whatever fits that.',
+    'Maximum value size. If only `--max-request-bytes` is set, it is derived from that.',
   ),
   maxRequestBytes: bytes(
     4 * MIB,
@@ -139,14 +139,14 @@ export const SETTINGS = Object.freeze({
   maxTxnOps: count(
     128,
     10_000,
-    'Maximum number of conditions, or operations per branch, in a transaction of the etcd API.',
+    'Maximum number of conditions, or operations per branch, in an etcd API transaction.',
   ),
   /** Infinity: unknown, as for a node inside another program. */
   memory: {
     ...bytes(
       GIB,
       [192 * MIB, 64 * 1024 * GIB],
-      'Memory the node may use. Below 4GiB, the defaults of caches and buffers shrink to fit.',
+      'Memory the node may use. Below 4GiB, the default cache and buffer sizes shrink to fit.',
     ),
     defaultText: "the cgroup's limit, or the machine's memory",
     defaultValue: Infinity,
@@ -171,7 +171,7 @@ export const SETTINGS = Object.freeze({
     3_600_000,
     'Interval between checkpoints, which write applied changes to disk.',
   ),
-  checkpointBytes: bytes(8 * MIB, [KIB, 16 * GIB], 'Amount of changes that triggers an early checkpoint.'),
+  checkpointBytes: bytes(8 * MIB, [KIB, 16 * GIB], 'Size of pending changes that triggers an early checkpoint.'),
   logTailBytes: bytes(8 * MIB, [KIB, 64 * GIB], 'Recent log kept in memory for followers.'),
   logKeepBytes: bytes(
     64 * MIB,
@@ -208,13 +208,13 @@ export const SETTINGS = Object.freeze({
       [MIB, 1024 * GIB],
       'Approximate cap on history. Overrides the previous two settings.',
     ),
-    defaultText: 'a tenth of the smallest disk, up to 1GiB; 512MiB with one of the previous two',
+    defaultText: 'a tenth of the smallest disk, up to 1GiB; 512MiB if either of the previous two is set',
     defaultValue: Infinity,
   },
   scrubIntervalMs: milliseconds(
     6 * 3_600_000,
     30 * 24 * 3_600_000,
-    'Pause between scans of all data for damage.',
+    'Pause between scans that check all data for damage.',
   ),
   scrubBytesPerSecond: bytes(8 * MIB, [0, 64 * GIB], 'Read rate limit for those scans. 0 disables them.'),
   compareStatesMs: milliseconds(
@@ -224,7 +224,7 @@ export const SETTINGS = Object.freeze({
   ),
   warmUp: onOff(
     true,
-    'Warm up the JIT compiler if the node is quiet after its start, so that occasional calls are faster.',
+    'Warm up the JIT compiler if the node is idle after startup, so that occasional calls are faster.',
   ),
   audit: onOff(false, 'Log who changed what, regardless of the log level.'),
   slowMs: milliseconds(100, 3_600_000, 'Threshold for logging slow operations. 0 disables it.', 0),
@@ -253,7 +253,7 @@ export function flagOf(key: SettingKey): string {
 function parseNodeId(text: string): NodeId {
   if (!/^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/.test(text)) {
     throw new SettingProblem(
-      `"${text}" is not a node id; use up to 63 letters, digits, dots, dashes and underscores, such as n1`,
+      `"${text}" is not a valid node id; use up to 63 letters, digits, dots, dashes and underscores, such as n1`,
     )
   }
   return text
@@ -267,7 +267,7 @@ function dialAddress(given: string): string {
   const address = parseAddress(given)
   if (isWildcard(address.host)) {
     throw new SettingProblem(
-      `"${given}" means every address of the machine; give one to which others can connect`,
+      `"${given}" is a wildcard address; use one that others can connect to`,
     )
   }
   return formatAddress(address)
@@ -282,13 +282,13 @@ function parseOrigins(text: string): ReadonlySet<string> {
 function parseOrigin(text: string): string {
   if (text.includes('*'))
     throw new SettingProblem(
-      `"${text}" is a pattern; name each website that may use the store, such as https://app.example.com`,
+      `"${text}" contains a wildcard; list each allowed origin, such as https://app.example.com`,
     )
   // Extensions of browsers and apps have schemes of their own.
   const isOrigin = /^[a-z][a-z\d+.-]*:\/\/[^\s/?#@]+\/?$/i.test(text) && URL.canParse(text)
   if (!isOrigin)
     throw new SettingProblem(
-      `"${text}" is not an origin; give scheme://host or scheme://host:port, such as https://app.example.com`,
+      `"${text}" is not a valid origin; use scheme://host or scheme://host:port, such as https://app.example.com`,
     )
   const { protocol, host } = new URL(text)
   return `${protocol}//${host}`
@@ -307,14 +307,14 @@ function parseMembers(text: string): ReadonlyMap<NodeId, string> {
       const id = parseNodeId(part.slice(0, equals).trim())
       const parsed = parseAddress(part.slice(equals + 1))
       const address = formatAddress(parsed)
-      if (members.has(id)) throw new SettingProblem(`${id} is there twice; every node needs its own id`)
+      if (members.has(id)) throw new SettingProblem(`duplicate id ${id}; each node needs a unique id`)
       const owner = owners.get(address)
       if (owner !== undefined) {
-        throw new SettingProblem(`${owner} and ${id} have the same address ${address}; give each its own`)
+        throw new SettingProblem(`${owner} and ${id} have the same address ${address}; each node needs a unique address`)
       }
       if (isWildcard(parsed.host)) {
         throw new SettingProblem(
-          `${id} has the address ${address}, to which no other node can connect; give its host`,
+          `${id} has the wildcard address ${address}, which other nodes cannot connect to; use its host name or IP`,
         )
       }
       members.set(id, address)
@@ -327,7 +327,7 @@ function parseMembers(text: string): ReadonlyMap<NodeId, string> {
   if (problems.length > 0) throw new SettingProblem(problems.join('; '))
   if (members.size === 0) {
     throw new SettingProblem(
-      'it is empty; give every node of the cluster, this one included, or leave it out',
+      'must not be empty; list all nodes, including this one, or omit the setting',
     )
   }
   return members
@@ -336,6 +336,6 @@ function parseMembers(text: string): ReadonlyMap<NodeId, string> {
 function parseLogLevel(text: string): LogLevel {
   const level = LOG_LEVELS.find((name) => name === text)
   if (level === undefined)
-    throw new SettingProblem(`"${text}" is not a log level; give one of ${LOG_LEVELS.join(', ')}`)
+    throw new SettingProblem(`"${text}" is not a valid log level; expected one of ${LOG_LEVELS.join(', ')}`)
   return level
 }

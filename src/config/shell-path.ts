@@ -21,7 +21,7 @@ export function shellPath(path: string, home = homedir()): ShellPath | undefined
   if (start === undefined) return undefined
   return {
     meant: join(home, path.slice(start.length)),
-    why: `begins with ${start}, which only a shell replaces`,
+    why: `starts with ${start}, which only a shell expands`,
   }
 }
 
@@ -34,5 +34,5 @@ export function withinQuotes(text: string): string | undefined {
 export function quotesHint(text: string): string {
   return withinQuotes(text) === undefined
     ? ''
-    : '. The quotes around it are taken as a part of it: remove them'
+    : '. The quotes are treated as part of the value: remove them'
 }

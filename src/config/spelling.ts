@@ -61,7 +61,7 @@ export function invisibleIn(text: string): string | undefined {
   const code = character.codePointAt(0)!.toString(16).toUpperCase().padStart(4, '0')
   const before = text.slice(0, match.index)
   const rest = text.slice(match.index + character.length)
-  const place = rest === '' ? 'at its end' : before === '' ? 'at its beginning' : `after "${before}"`
+  const place = rest === '' ? 'at the end' : before === '' ? 'at the start' : `after "${before}"`
   return `an invisible ${NAMES.get(character) ?? 'character'} (U+${code}) ${place}`
 }
 

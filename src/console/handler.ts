@@ -42,7 +42,7 @@ export function consoleHandler(parts: ConsoleParts): ConsoleHandler {
     if (method === undefined)
       return fail(
         response,
-        { code: 'INVALID_ARGUMENT', message: 'this node has no such method: reload the page' },
+        { code: 'INVALID_ARGUMENT', message: 'unknown API method: reload the page' },
         404,
       )
     if (request.method !== 'POST') {
@@ -50,7 +50,7 @@ export function consoleHandler(parts: ConsoleParts): ConsoleHandler {
       return fail(response, { code: 'INVALID_ARGUMENT', message: 'use POST' }, 405)
     }
     if (request.headers.origin === undefined)
-      return fail(response, { code: 'PERMISSION_DENIED', message: 'the request has no Origin header' })
+      return fail(response, { code: 'PERMISSION_DENIED', message: 'missing Origin header' })
     try {
       const caller = await callerOf(request, response, parts)
       const { standing, rights } = parts.replica
@@ -95,7 +95,7 @@ function usesLoopback({ headers: { origin = '', host = '' } }: PlainRequest): bo
 async function jsonOf(request: PlainRequest, mostBytes: number): Promise<object> {
   const text = await bodyOf(request, mostBytes)
   if (text === undefined)
-    throw new InvalidArgumentError(`the request has more than ${mostBytes} bytes`, {
+    throw new InvalidArgumentError(`the request is larger than ${mostBytes} bytes`, {
       reason: 'REQUEST_TOO_LARGE',
     })
   if (!text.trimStart().startsWith('{')) throw new InvalidArgumentError('the request must be a JSON object')

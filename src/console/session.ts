@@ -24,9 +24,9 @@ export function sessionMethods({
     },
 
     async login({ user, password }, { isSecure }) {
-      if (!isSecure) throw new PermissionDeniedError('logging in needs TLS, or an address on loopback')
+      if (!isSecure) throw new PermissionDeniedError('logging in requires TLS or a loopback address')
       if (typeof user !== 'string' || typeof password !== 'string')
-        throw new InvalidArgumentError('give "user" and "password" as strings')
+        throw new InvalidArgumentError('"user" and "password" must be strings')
       // From before the check. If the password is changed meanwhile, the token must end with the old one.
       const { rights } = replica
       const name = await callers.userWith({ name: user, password })

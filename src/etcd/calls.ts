@@ -22,7 +22,7 @@ export function unaryHandler(method: Method, answer: Answer): UnaryHandler {
     try {
       request = method.requestDeserialize(call.request as Buffer)
     } catch (error) {
-      call.fail({ code: status.INTERNAL, details: `the request cannot be read: ${(error as Error).message}` })
+      call.fail({ code: status.INTERNAL, details: `cannot decode the request: ${(error as Error).message}` })
       return
     }
     // Also what is wrong with the answer itself concerns only this call: it may be too long for JSON.

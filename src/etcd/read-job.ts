@@ -208,7 +208,7 @@ export class ReadJob implements BudgetUser {
     const available = `${Math.floor(maxResponseBytes / 2 ** 20)} MiB`
     throw new EtcdError(
       status.RESOURCE_EXHAUSTED,
-      `the sort needs more than the ${available} that this node can spare: add or lower the limit, or give the node more memory`,
+      `the sort needs more than the ${available} available on this node: add or lower the limit, or give the node more memory`,
     )
   }
 

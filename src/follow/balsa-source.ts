@@ -68,7 +68,7 @@ function endOnDisconnect(watch: Watch): void {
   let wasConnected = false
   watch.connectionChanged = () => {
     if (wasConnected && !watch.connected)
-      watch.close(new UnavailableError('the connection to the source was lost'))
+      watch.close(new UnavailableError('lost connection to the source'))
     wasConnected = watch.connected
   }
 }

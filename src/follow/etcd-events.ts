@@ -42,7 +42,7 @@ export async function* revisionsIn(
     const { events, fragment, compact_revision: compacted } = response
     if (compacted !== '0')
       throw new CompactedError(`etcd has compacted its history up to revision ${compacted}`)
-    if (response.canceled) throw new UnavailableError(`etcd has ended the watch: ${response.cancel_reason}`)
+    if (response.canceled) throw new UnavailableError(`etcd canceled the watch: ${response.cancel_reason}`)
     for (const { kv } of events) {
       const entry = keyEntryOf(kv)
       if (entry.modRevision <= after) continue
@@ -51,13 +51,13 @@ export async function* revisionsIn(
       if (pending.push(entry) === 1) bytes = 0
       bytes += entry.key.length + entry.value.length
       if (bytes > LARGEST_REQUEST_BYTES)
-        throw new CompactedError(`revision ${entry.modRevision} is too large for one entry`)
+        throw new CompactedError(`revision ${entry.modRevision} is too large for one log entry`)
     }
     if (events.length > 0) {
       if (!fragment && pending.length > 0) yield recordOf(pending.splice(0))
     } else if (!response.created && pending.length === 0) progressed(Number(response.header.revision))
   }
-  throw new UnavailableError('etcd has ended the watch')
+  throw new UnavailableError('etcd closed the watch stream')
 }
 
 /** Translates a key of etcd. Throws InvalidArgumentError if Balsa cannot hold it. */
@@ -71,7 +71,7 @@ export function keyEntryOf({
 }: KeyValue): KeyEntry {
   if (lease.startsWith('-'))
     throw new InvalidArgumentError(
-      `the key ${JSON.stringify(Buffer.from(key).toString())} has a lease with a negative ID: give it another one, and compact etcd`,
+      `key ${JSON.stringify(Buffer.from(key).toString())} has a lease with a negative ID: attach it to another lease, then compact etcd`,
     )
   return {
     key,

@@ -10,7 +10,7 @@ import { keyEntryOf, type KeyValue, revisionsIn, type WatchResponse } from './et
 import type { Access, Head, Source } from './source.ts'
 
 /** etcd limits a page only by its number of keys. So that begins small, and follows the size of the last page. */
-const PAGE = Object.freeze({ firstKeys: 32, mostKeys: 10_000, bytes: 4 * 1024 * 1024, timeoutMs: 60_000 })
+const PAGE = Object.freeze({ initialKeys: 32, maxKeys: 10_000, bytes: 4 * 1024 * 1024, timeoutMs: 60_000 })
 /** Each lease takes a call of its own; this many run at once. */
 const LEASES_AT_ONCE = 64
 /** The interval at which a watch is asked for its progress, in milliseconds. */
@@ -48,13 +48,13 @@ export class EtcdSource implements Source {
 
   async *entries(revision: number): AsyncIterable<KeyEntry> {
     let { key } = this.#range
-    for (let limit: number = PAGE.firstKeys; ;) {
+    for (let limit: number = PAGE.initialKeys; ;) {
       const { kvs, more } = await this.#page(key, revision, limit)
       yield* kvs.map(keyEntryOf)
       if (!more) return
       key = keyAfter(kvs.at(-1)!.key)
       const bytes = kvs.reduce((sum, kv) => sum + kv.key.length + kv.value.length, 0)
-      limit = Math.min(PAGE.mostKeys, Math.ceil(kvs.length * Math.min(2, PAGE.bytes / bytes)))
+      limit = Math.min(PAGE.maxKeys, Math.ceil(kvs.length * Math.min(2, PAGE.bytes / bytes)))
     }
   }
 

@@ -36,7 +36,7 @@ function etcdAddressOf(endpoint: string): string {
   const port = Number(/^(?:\[[\da-f:.]+\]|[\w.-]+):(\d+)$/i.exec(address)?.[1])
   if (port > 0 && port <= 65_535) return address
   throw new InvalidArgumentError(
-    `${JSON.stringify(endpoint)} is not an address: write etcd://HOST:PORT,HOST:PORT`,
+    `invalid address ${JSON.stringify(endpoint)}: expected etcd://HOST:PORT,HOST:PORT`,
   )
 }
 
@@ -49,7 +49,7 @@ function loginOf({ followUser: user, followPasswordFile: file }: NodeConfig): Ac
   try {
     return { user, password: textIn(readFileSync(file)).replace(/\r?\n$/, '') }
   } catch (cause) {
-    throw new InvalidArgumentError(`--follow-password-file cannot be read: ${(cause as Error).message}`, {
+    throw new InvalidArgumentError(`cannot read --follow-password-file: ${(cause as Error).message}`, {
       cause,
     })
   }

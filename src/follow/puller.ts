@@ -45,7 +45,7 @@ interface PullerParts {
   /** Called when the source answers: it was at this revision at that time. */
   readonly heard: (revision: number, at: number) => void
   /** Called when changes have arrived, or none were due. An answer alone does not end a stall: the copy may fail each time. */
-  readonly advanced: () => void
+  readonly onProgress: () => void
 }
 
 /**
@@ -112,7 +112,7 @@ export class Puller {
     const { following } = mirroring
     // The source was restored or promoted, or one of the two clusters has reached the feature level `Identity`.
     if (following !== undefined && differ(following, { ...following, ...settingsFor(head, replica.machine) }))
-      throw new UnavailableError('the ids of the source have changed, so it is verified again')
+      throw new UnavailableError("the source's ids have changed, so it must be verified again")
     heard(head.revision, at)
     return head.revision
   }
@@ -122,7 +122,7 @@ export class Puller {
     let askedAt = clock.now()
     for await (const batch of source.changesAfter(replica.machine.revision)) {
       const huge = batch.find((record) => revisionRecord.sizeOf(record) > LARGEST_REQUEST_BYTES)
-      if (huge !== undefined) throw new CompactedError(`revision ${huge.revision} is too large for one entry`)
+      if (huge !== undefined) throw new CompactedError(`revision ${huge.revision} is too large for one log entry`)
       const [first, ...rest] = batch
       if (first !== undefined) {
         const undescribed = batch.flatMap(({ changes, leases }) => {
@@ -135,7 +135,7 @@ export class Puller {
       if (clock.now() - askedAt < ASK_MS) continue
       await this.#head(verified)
       await this.#endLeases()
-      this.#parts.advanced()
+      this.#parts.onProgress()
       askedAt = clock.now()
     }
   }
@@ -159,7 +159,7 @@ export class Puller {
       await part({ entries, leases: await this.#leasesOf(entries) })
     for await (const deleted of inParts(stale, ({ length }) => length)) await part({ deleted })
     await part({ isLast: true })
-    logger.info({ revision }, 'the copy of the source is complete')
+    logger.info({ revision }, 'finished copying the source')
   }
 
   /** Asks for leases that came without a description. A lease keeps its time to live for good, but it may have ended. */
@@ -192,7 +192,7 @@ export class Puller {
         throw new DivergedError(`has a change that does not fit (${result.message})`)
       throw toError(result, { write: false })
     }
-    this.#parts.advanced()
+    this.#parts.onProgress()
   }
 }
 

@@ -96,19 +96,19 @@ export class Standby {
 
   /** `Cluster.Follow`, at the leader. */
   async answer(request: FollowRequest): Promise<FollowResponse | ErrorDetail> {
-    if (request.promote === (request.source !== '')) return invalid('give either a source or promote')
+    if (request.promote === (request.source !== '')) return invalid('specify either a source or promote')
     return request.promote ? this.#promote(request) : this.#follow(request)
   }
 
   async #follow({ source, prefix, recopy = false }: FollowRequest): Promise<FollowResponse | ErrorDetail> {
     const { replica, openSource, logger } = this.#parts
     // It would stand in the log, and in every status.
-    if (source.includes('@')) return invalid(`an address has no user or password: ${CREDENTIALS}`)
+    if (source.includes('@')) return invalid(`the address must not contain a user name or password: ${CREDENTIALS}`)
     const { archive, following } = replica.machine.mirroring
     // Its base would be that of an empty cluster, from which no changes lead to the source's revisions.
     if (archive !== undefined && following === undefined)
       return invalid(
-        'a standby must follow before it archives: run `balsa archive stop`, follow, and start the archive again',
+        'a standby must start following before it archives: run `balsa archive stop`, follow the source, then restart the archive',
       )
     let opened: Source | undefined
     let head: Head
@@ -127,7 +127,7 @@ export class Standby {
     const known = replica.machine.mirroring.following ?? settingsFor(head, replica.machine)
     const result = await replica.store.mirror({ ...known, type: 'follow', source, prefix, mayRecopy: recopy })
     if ('code' in result) return result
-    logger.info({ source }, 'this cluster follows another one, and is read-only')
+    logger.info({ source }, 'following a source; this cluster is read-only')
     // The setting is the same, but the operator expects a new attempt.
     if (following?.source === source) {
       this.stop()
@@ -170,7 +170,7 @@ export class Standby {
       revision: result.revision,
       lastRevision: replica.machine.lineage.ancestors.at(-1)!.lastRevision,
     }
-    logger.info(response, 'this cluster was promoted, and takes writes')
+    logger.info(response, 'cluster promoted; accepting writes')
     return response
   }
 
@@ -204,7 +204,7 @@ export class Standby {
           turn.stopped = why
           continue
         }
-        if (why !== turn.error) logger.warn({ why }, 'cannot follow the source; trying again')
+        if (why !== turn.error) logger.warn({ why }, 'cannot follow the source; retrying')
         turn.error = why
       }
       await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve))
@@ -220,7 +220,7 @@ export class Standby {
   async #pull(turn: Turn, following: Following): Promise<void> {
     const { openSource } = this.#parts
     const source = (turn.source = await openSource(following.source, following.prefix))
-    const advanced = (): void => void (turn.error = '')
+    const onProgress = (): void => void (turn.error = '')
     const heard = (revision: number, at: number): void => {
       turn.sourceRevision = revision
       this.#dropReachedHeads(turn)
@@ -228,7 +228,7 @@ export class Standby {
         turn.heads = turn.heads.filter((_, i) => i % 2 === 0)
     }
     try {
-      if (!turn.signal.aborted) await new Puller({ ...this.#parts, source, heard, advanced }).run(following)
+      if (!turn.signal.aborted) await new Puller({ ...this.#parts, source, heard, onProgress }).run(following)
     } finally {
       await source.close()
     }

@@ -34,7 +34,7 @@ export function assertOther({ clusterId }: Head, own: Uint8Array): void {
       : isSame(clusterId, own)
   if (isOwn)
     throw new InvalidArgumentError(
-      'the source is this cluster, or has the same name and members: start the standby with another --cluster-name',
+      'the source is this cluster, or has the same name and members: start the standby with a different --cluster-name',
     )
 }
 
@@ -47,7 +47,7 @@ export function assertOther({ clusterId }: Head, own: Uint8Array): void {
 export function checkHead(head: Head, known: ClusterIds, revision: number): boolean {
   const kinship = kinshipOf(head, known)
   if (kinship === 'unconfirmed')
-    throw new UnavailableError('the source has not shown the identity that it had before')
+    throw new UnavailableError('the source has not confirmed its previous identity')
   if (kinship !== 'same' && kinship !== 'successor') throw new DivergedError('is another cluster than before')
   if (head.revision < revision)
     throw new DivergedError(`is back at revision ${head.revision}, before ${revision}`)
@@ -130,7 +130,7 @@ export async function* paired(
 ): AsyncIterable<Pair> {
   const assertUnchanged = (): void => {
     if (revision !== undefined && (machine.isBusy || machine.revision !== revision))
-      throw new UnavailableError('the standby changed while it was compared with its source')
+      throw new UnavailableError('the standby changed while it was being compared with its source')
   }
   const get = (key: Uint8Array): KeyEntry | undefined => (assertUnchanged(), machine.get(key))
   const keys = keysOf(machine)

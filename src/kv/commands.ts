@@ -4,7 +4,7 @@ import { changed, isOwnPassword, needsOf, NOTHING, Rights } from './rights.ts'
 import { isLong, type LongWork } from './long-work.ts'
 import { answerResult, detached, type Session, type Sessions, unknownSession } from './sessions.ts'
 import type { ApplyResult, Command, CommandResult, Operation, SessionChange } from './types.ts'
-import type { Moment as WriteMoment, Outcome, Writes } from './writes.ts'
+import type { WriteContext, Outcome, Writes } from './writes.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import { fastKeys } from '../wire/fast-writes.ts'
 import type { Mirroring } from '../wire/mirroring.ts'
@@ -15,7 +15,7 @@ import { standbyRefusal } from './standby.ts'
 type QuickOperation = Parameters<Writes['apply']>[0]
 
 /** The state of the log and the cluster when an entry is applied. */
-export interface Moment extends WriteMoment {
+export interface Moment extends WriteContext {
   readonly clusterTimeMs: number
 }
 
@@ -43,7 +43,7 @@ export class Commands {
     const isPromised = command.fast === true && moment.featureLevel >= Level.FastWrites
     const admission = this.#sessions.admit(command, moment.clusterTimeMs, isPromised)
     if (admission.outcome === 'refuse') return admission.refusal
-    if (admission.outcome === 'duplicate') return answerResult(admission.answer)
+    if (admission.outcome === 'duplicate') return answerResult(admission.response)
     return this.#run(command, moment, admission.session)
   }
 

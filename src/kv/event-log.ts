@@ -63,10 +63,10 @@ export class EventLog implements LoggedEvents {
     for await (const page of reader.scan(prefixBytes(Prefix.Event))) {
       for (const [storeKey, record] of page) {
         checkSeal(storeKey, record)
-        if (keyNumber(storeKey) !== ++last) throw damaged(storeKey, `event ${last} should be in its place`)
+        if (keyNumber(storeKey) !== ++last) throw damaged(storeKey, `expected event ${last}`)
       }
     }
-    if (last !== count) throw damaged(META_KEY, `the events end at ${last}, not ${count}`)
+    if (last !== count) throw damaged(META_KEY, `the last event is ${last}, expected ${count}`)
   }
 
   /** The size of the events that the next checkpoint will write. */

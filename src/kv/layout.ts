@@ -78,7 +78,7 @@ export function checkSeal(storeKey: Uint8Array, record: Uint8Array): number {
   const end = buffer.length - CHECKSUM_SIZE
   if (end < 1 || buffer[end - 1] !== CHECKSUM_TAG) throw damaged(storeKey, 'it has no checksum')
   const checksum = crc32(NO_CHECKSUM, crc32(buffer.subarray(0, end), crc32(storeKey)))
-  if (buffer.readUInt32LE(end) !== checksum) throw damaged(storeKey, 'its checksum does not fit')
+  if (buffer.readUInt32LE(end) !== checksum) throw damaged(storeKey, 'its checksum does not match')
   return checksum
 }
 
@@ -107,8 +107,7 @@ export function damaged(storeKey: Uint8Array, what: string, cause?: unknown): Da
   const key = bufferOf(storeKey)
   const shown = key.subarray(0, 40).toString('hex') + (key.length > 40 ? '…' : '')
   return new DamagedDataError(
-    `the state store's record under ${shown} (hex) is damaged: ${what}. ` +
-      '`balsa recover --data DIR` has it made anew',
+    `state store record ${shown} (hex) is damaged: ${what}. ` + 'Run `balsa recover --data DIR` to rebuild the state',
     { cause },
   )
 }
@@ -121,7 +120,7 @@ export interface Meta {
   readonly compactedRevision: number
   readonly clusterTimeMs: number
   /** The set hashes of the current keys, the sessions and the leases. */
-  readonly presentHash: bigint
+  readonly keysHash: bigint
   readonly sessionsHash: bigint
   readonly leasesHash: bigint
   /** The size of all changes ever written to this store, in bytes. */
@@ -148,7 +147,7 @@ export const EMPTY: Meta = Object.freeze({
   revision: 1,
   compactedRevision: 0,
   clusterTimeMs: 0,
-  presentHash: 0n,
+  keysHash: 0n,
   sessionsHash: 0n,
   leasesHash: 0n,
   historyBytes: 0,
@@ -178,7 +177,7 @@ export function encodeMeta(meta: Meta): Uint8Array {
   writer.uint(5, meta.revision)
   writer.uint(6, meta.compactedRevision)
   writer.uint(7, meta.clusterTimeMs)
-  writer.bytes(8, hashBytes(meta.presentHash))
+  writer.bytes(8, hashBytes(meta.keysHash))
   writer.bytes(9, hashBytes(meta.sessionsHash))
   writer.uint(10, meta.historyBytes)
   writer.uint(12, meta.lastRow)
@@ -232,7 +231,7 @@ function readMeta(reader: Reader, format: number): Meta & { readonly format: num
     revision: 0,
     compactedRevision: 0,
     clusterTimeMs: 0,
-    presentHash: 0n,
+    keysHash: 0n,
     sessionsHash: 0n,
     // Older stores have no leases, and do not say so.
     leasesHash: 0n,
@@ -257,7 +256,7 @@ function readMeta(reader: Reader, format: number): Meta & { readonly format: num
     else if (tag === 0x28) meta.revision = reader.uint()
     else if (tag === 0x30) meta.compactedRevision = reader.uint()
     else if (tag === 0x38) meta.clusterTimeMs = reader.uint()
-    else if (tag === 0x42) meta.presentHash = readHash(reader)
+    else if (tag === 0x42) meta.keysHash = readHash(reader)
     else if (tag === 0x4a) meta.sessionsHash = readHash(reader)
     else if (tag === 0x72) meta.leasesHash = readHash(reader)
     else if (tag === 0x50) meta.historyBytes = reader.uint()
@@ -286,7 +285,7 @@ function readHash(reader: Reader): bigint {
 }
 
 function otherFormat(format: number): string {
-  const found = `the state is of format version ${format}; this version of Balsa reads version ${FORMAT}. `
+  const found = `the state has format version ${format}, but this version of Balsa reads version ${FORMAT}. `
   return `${found}Use the version of Balsa that wrote it${format > FORMAT ? ', or a newer one' : ''}`
 }
 

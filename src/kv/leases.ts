@@ -113,7 +113,7 @@ export class Leases {
    */
   grant(id: bigint, ttlMs: number, index: number, isOwn = false): Lease | ErrorDetail {
     if (this.#leases.has(id)) return refusalFor('LEASE_EXISTS', `lease ${id} exists already`)
-    if (ttlMs < 1) return invalid('a lease has a time to live of at least one millisecond')
+    if (ttlMs < 1) return invalid('the TTL of a lease must be at least 1 ms')
     return this.#grantFrom(id === 0n ? this.#idOf(BigInt(index)) : id, ttlMs, index, isOwn)
   }
 
@@ -164,7 +164,7 @@ export class Leases {
   #refusalOfMore(count: number, maxLeases: number): ErrorDetail | undefined {
     if (count === 0 || this.size + count <= maxLeases) return undefined
     const most = this.size < maxLeases ? `only ${maxLeases - this.size}` : 'no'
-    return refusal('RESOURCE_EXHAUSTED', `there are ${this.size} leases, and may be ${most} more`)
+    return refusal('RESOURCE_EXHAUSTED', `too many leases: ${this.size} exist, and ${most} more can be granted`)
   }
 
   /** Grants a lease with the first free id from `id` on. */
@@ -273,7 +273,7 @@ export class Leases {
       if (lease === undefined) return unknownLease(id)
       if (this.#keys.get(find(key))?.lease === lease) continue
       const size = (sizes.get(lease) ?? lease.size) + KEY_BYTES + key.length
-      if (size > most) return invalid(`lease ${id} has too many keys: use several leases`)
+      if (size > most) return invalid(`lease ${id} has too many keys: split them across several leases`)
       sizes.set(lease, size)
     }
     return undefined
@@ -432,7 +432,7 @@ function readLeaseRecord(storeKey: Uint8Array, reader: Reader): Lease {
     else if (tag === 0x20) renewedAtMs = reader.uint()
     else reader.skip(tag)
   }
-  if (ttlMs === 0 || storeKey.length !== 9) throw damaged(storeKey, 'it is no lease')
+  if (ttlMs === 0 || storeKey.length !== 9) throw damaged(storeKey, 'it is not a valid lease')
   const lease = new Lease(Buffer.from(storeKey).readBigUInt64BE(1), ttlMs, grantedBy, isOwn)
   lease.renewedAtMs = renewedAtMs
   return lease

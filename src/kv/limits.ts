@@ -8,11 +8,11 @@ export interface KvLimits {
   /** The largest number of sessions. Opening one more evicts the session that was idle for longest. */
   readonly maxSessions: number
   /** The most unacknowledged answers of a session, and so the most writes that it can have in flight. */
-  readonly maxAnswersPerSession: number
+  readonly maxResponsesPerSession: number
   /** The same in bytes. Answers are large if they return entries, as failed comparisons do. */
-  readonly maxAnswerBytesPerSession: number
+  readonly maxResponseBytesPerSession: number
   /** The same for all sessions together. Idle ones are evicted first; then writes are refused with RESOURCE_EXHAUSTED. */
-  readonly maxAnswerBytes: number
+  readonly maxResponseBytes: number
   /**
    * A session expires after this much cluster time without a command, in milliseconds, unless it asks for another time. Both ends are
    * time stamps of the log, so it ends a little late, but never early.
@@ -53,9 +53,9 @@ const MINUTE = 60_000
 /** The limits in force. */
 export const KV_LIMITS: KvLimits = Object.freeze({
   maxSessions: 10_000,
-  maxAnswersPerSession: 4_096,
-  maxAnswerBytesPerSession: 8 * MiB,
-  maxAnswerBytes: 256 * MiB,
+  maxResponsesPerSession: 4_096,
+  maxResponseBytesPerSession: 8 * MiB,
+  maxResponseBytes: 256 * MiB,
   defaultSessionTtlMs: 10 * MINUTE,
   minSessionTtlMs: 1_000,
   maxSessionTtlMs: 24 * 60 * MINUTE,
@@ -77,16 +77,16 @@ export interface KvTuning {
   /** It is also full with this many changes; 16 at most. */
   readonly rowChanges: number
   /** Deletions of forgotten keys are kept, up to this many, and up to the number of keys; see `Cleaning`. */
-  readonly guards: number
+  readonly maxTombstones: number
   /** A transaction deletes this many keys before other work gets a turn. */
-  readonly deletionsInTurn: number
+  readonly deletionsPerTurn: number
 }
 
 export const KV_TUNING: KvTuning = Object.freeze({
   cacheBytes: 32 * MiB,
   rowBytes: 8 * 1024,
   rowChanges: 8,
-  guards: 10_000,
+  maxTombstones: 10_000,
   // That takes two or three milliseconds.
-  deletionsInTurn: 1000,
+  deletionsPerTurn: 1000,
 })

@@ -154,10 +154,10 @@ export class Replay {
     const { following } = mirroring
     if (following === undefined && revision > 1)
       return invalid(
-        'this cluster has been written to, so it cannot take the revisions of another: start a new one',
+        'this cluster has already been written to, so it cannot follow another cluster: start a new one',
       )
     if (following !== undefined && Buffer.compare(prefix, following.prefix) !== 0)
-      return invalid('this cluster follows another prefix: give the same one, or start a new cluster')
+      return invalid('this cluster follows a different prefix: specify the same prefix, or start a new cluster')
     const copyingAfter = following === undefined ? 0 : following.copyingAfter
     this.#set({
       following: { source, sourceId, sourceIdentity, sourceAncestors, prefix, mayRecopy, copyingAfter },
@@ -208,7 +208,7 @@ export class Replay {
       entries.every(({ key, modRevision }) => modRevision > Math.max(after, revisionOf(key) ?? 0)) &&
       deleted.every((key) => (revisionOf(key) ?? Infinity) < revision)
     if (!fits)
-      return invalid(`the keys of the source at revision ${revision} do not continue this cluster's history`)
+      return invalid(`the source's keys at revision ${revision} do not continue this cluster's history`)
     for (const lease of copy.leases) leases.adopt(lease, index)
     for (const entry of entries) this.#put(entry, entry.modRevision, revision, index)
     for (const key of deleted) keys.delete(keys.find(key), revision)
@@ -227,7 +227,7 @@ export class Replay {
     if (following === undefined) return notFollowing()
     if (following.copyingAfter !== undefined && !force)
       return invalid(
-        'the copy is incomplete, so keys may be missing or outdated: wait, or accept that with --force',
+        'the copy is incomplete, so keys may be missing or outdated: wait for it to finish, or use --force to promote anyway',
       )
     const lastRevision = store.revision
     const firstRevision = revisionAfter(lastRevision, wanted)
@@ -273,7 +273,7 @@ export function missingLeases(
 }
 
 function notFollowing(): ErrorDetail {
-  return invalid('this cluster follows no other')
+  return invalid('this cluster is not a standby')
 }
 
 function isChange({ key, value, createRevision, version }: RecordedChange, revision: number): boolean {

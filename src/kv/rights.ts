@@ -106,13 +106,13 @@ export class Rights {
     const allowance = user === undefined ? undefined : this.#allowanceOf(user)
     if (allowance === undefined) return unauthenticated(user)
     if (allowance.isRoot) return undefined
-    if (needs.isAdministration) return denied(`${user} has no role ${ROOT}, which this needs`)
+    if (needs.isAdministration) return denied(`permission denied: ${user} needs the ${ROOT} role`)
     for (const [what, ranges, reach] of [
       ['read', needs.read, allowance.read],
       ['write', needs.write, allowance.write],
     ] as const) {
       const missing = ranges.find((range) => !reach.covers(range))
-      if (missing !== undefined) return denied(`${user} has no right to ${what} ${inWords(missing)}`)
+      if (missing !== undefined) return denied(`permission denied: ${user} cannot ${what} ${inWords(missing)}`)
     }
     return undefined
   }
@@ -155,16 +155,16 @@ export class Rights {
 
 /** The answers to those with names that nobody can have. */
 const IN_WORDS: ReadonlyMap<string | undefined, string> = new Map([
-  [undefined, 'this cluster asks who you are: a user and a password, a token, or a certificate'],
-  [WRONG, 'the user or the password is wrong'],
-  [WRONG_TOKEN, 'the token is wrong, or its user has another password now: ask for a new one'],
-  [EXPIRED, 'the token has expired: ask for a new one'],
+  [undefined, 'authentication required: provide a user name and password, a token, or a certificate'],
+  [WRONG, 'invalid user name or password'],
+  [WRONG_TOKEN, "the token is invalid, or its user's password has changed: request a new token"],
+  [EXPIRED, 'the token has expired: request a new one'],
 ])
 
 /** Returns the refusal of a request of somebody who is no user of the cluster. */
 export function unauthenticated(user: string | undefined): ErrorDetail {
   if (user === TOO_MANY)
-    return refusal('RESOURCE_EXHAUSTED', 'too many passwords are being checked: try again later')
+    return refusal('RESOURCE_EXHAUSTED', 'too many password checks in progress: try again later')
   return refusal('UNAUTHENTICATED', IN_WORDS.get(user) ?? `there is no user ${JSON.stringify(user)}`)
 }
 
@@ -176,9 +176,10 @@ function denied(message: string): ErrorDetail {
 function inWords({ from, to }: KeyRange): string {
   const quoted = (key: Uint8Array): string => JSON.stringify(Buffer.from(key).toString())
   const isOneKey = to !== undefined && to.length === from.length + 1 && to.at(-1) === 0
-  if (isOneKey) return `the key ${quoted(from)}`
+  if (isOneKey) return `key ${quoted(from)}`
+  if (from.length === 0 && to === undefined) return 'all keys'
   return to === undefined
-    ? `all keys from ${quoted(from)} on`
+    ? `all keys from ${quoted(from)} onward`
     : `all keys from ${quoted(from)} to ${quoted(to)}`
 }
 
@@ -389,7 +390,7 @@ export function changed(rights: Rights, change: RightsChange, featureLevel: numb
     const changes = rights.table.changes + 1
     const next = new Rights({ ...tableAfter(rights, change, featureLevel), changes }, rights)
     if (next.size > MAX_RIGHTS_BYTES)
-      return invalid(`all users and roles together have at most ${MAX_RIGHTS_BYTES} bytes`)
+      return invalid(`the total size of all users and roles cannot exceed ${MAX_RIGHTS_BYTES} bytes`)
     return next
   } catch (error) {
     if (error instanceof Problem) return refusalFor(error.reason, error.message)
@@ -401,11 +402,11 @@ function tableAfter(rights: Rights, change: RightsChange, featureLevel: number):
   const { table } = rights
   const { action, user, role, password } = change
   if (password.length > 0 && !isHashed(password))
-    throw new Problem('the password is not hashed with scrypt as this version does it')
+    throw new Problem('the password is not hashed in a scrypt format that this version supports')
   switch (action) {
     case 'enable':
       if (rights.user(ROOT)?.roles.includes(ROOT) !== true)
-        throw new Problem(`add the user ${ROOT} first, or nobody could switch this off again`, 'NO_ROOT_USER')
+        throw new Problem(`add the user ${ROOT} first, or nobody could turn access control off again`, 'NO_ROOT_USER')
       return { ...table, enabled: true }
     case 'disable':
       return { ...table, enabled: false }
@@ -418,7 +419,7 @@ function tableAfter(rights: Rights, change: RightsChange, featureLevel: number):
       })
     case 'deleteUser':
       if (user === ROOT && table.enabled)
-        throw new Problem(`${ROOT} is needed while rights are checked`, 'ROOT_IN_USE')
+        throw new Problem(`cannot delete the ${ROOT} user while rights are checked`, 'ROOT_IN_USE')
       return withoutUser(table, userOf(rights, user))
     case 'setPassword':
       return withUser(rights, { ...userOf(rights, user), password })
@@ -433,7 +434,7 @@ function tableAfter(rights: Rights, change: RightsChange, featureLevel: number):
       if (!known.roles.includes(role))
         throw new Problem(`${user} does not have the role ${role}`, 'ROLE_NOT_GRANTED')
       if (user === ROOT && role === ROOT && table.enabled)
-        throw new Problem(`${ROOT} needs this role while rights are checked`, 'ROOT_IN_USE')
+        throw new Problem(`cannot revoke this role from ${ROOT} while rights are checked`, 'ROOT_IN_USE')
       return withUser(rights, { ...known, roles: known.roles.filter((each) => each !== role) })
     }
     case 'addRole':
@@ -465,7 +466,7 @@ function tableAfter(rights: Rights, change: RightsChange, featureLevel: number):
       return withRole(rights, { ...known, permissions })
     }
     default:
-      throw new Problem(`${JSON.stringify(action)} is no change of rights that this version knows`)
+      throw new Problem(`unknown access control action ${JSON.stringify(action)}`)
   }
 }
 
@@ -473,9 +474,9 @@ function named(name: string, featureLevel: number): string {
   const hasAllNames = featureLevel >= Level.EtcdRules
   if ((hasAllNames ? NAME : PLAIN_NAME).test(name)) return name
   const allowed = hasAllNames
-    ? 'characters, none of them invisible, and no space in front'
+    ? 'visible characters, with no leading space'
     : 'letters, digits, dots, dashes, underscores and @'
-  throw new Problem(`${JSON.stringify(name)} is no name: use up to 128 ${allowed}`)
+  throw new Problem(`invalid name ${JSON.stringify(name)}: use up to 128 ${allowed}`)
 }
 
 function userOf(rights: Rights, name: string): User {
@@ -487,14 +488,14 @@ function userOf(rights: Rights, name: string): User {
 function roleOf(rights: Rights, name: string): Role {
   const role = rights.role(name)
   if (role !== undefined) return role
-  if (name === ROOT) throw new Problem(`the role ${ROOT} allows everything, and cannot be changed`)
+  if (name === ROOT) throw new Problem(`the ${ROOT} role has all permissions and cannot be changed`)
   throw new Problem(`there is no role ${JSON.stringify(name)}`, 'ROLE_NOT_FOUND')
 }
 
 function permissionOf({ permission }: RightsChange): Permission {
-  if (permission === null) throw new Problem('a change of permissions needs keys')
+  if (permission === null) throw new Problem('a permission change requires a key range')
   const { from, to } = permission
-  if (to.length > 0 && Buffer.compare(from, to) >= 0) throw new Problem('the range of keys is empty')
+  if (to.length > 0 && Buffer.compare(from, to) >= 0) throw new Problem('the key range is empty')
   return permission
 }
 

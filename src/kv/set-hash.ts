@@ -71,7 +71,7 @@ export class SetHash {
 export const ElementKind = {
   Key: 1,
   Session: 2,
-  Answer: 3,
+  Response: 3,
   Store: 4,
   Lease: 5,
   Lineage: 6,

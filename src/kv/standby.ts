@@ -7,13 +7,13 @@ import type { HeldLease } from './types.ts'
 /** The refusal of a write by a standby: a cluster that follows another one. */
 export function readOnly(): ErrorDetail {
   const advice = 'write to its source, or run `balsa follow --promote`'
-  return refusalFor('READ_ONLY', `this cluster follows another one and is read-only: ${advice}`)
+  return refusalFor('READ_ONLY', `this cluster is a read-only standby: ${advice}`)
 }
 
 /** The refusal of a read while the keys are a mix of two revisions; undefined if they are not. */
 export function copyRefusal({ following }: Mirroring): ErrorDetail | undefined {
   if (following?.copyingAfter === undefined) return undefined
-  return refusal('UNAVAILABLE', 'this cluster is still copying the one that it follows: see `balsa follow`')
+  return refusal('UNAVAILABLE', 'this standby is still copying its source: see `balsa follow`')
 }
 
 /** The refusal of an operation by a standby, which has only its users, their tokens and its compaction to itself. */

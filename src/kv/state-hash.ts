@@ -16,7 +16,7 @@ export type StorePosition = Pick<
 > & { readonly rights: Pick<Rights, 'checksum'>; readonly lineage: Pick<Lineage, 'checksum'> }
 
 /** The hashes of the parts of a state. */
-export type PartHashes = Pick<Meta, 'presentHash' | 'sessionsHash' | 'leasesHash'>
+export type PartHashes = Pick<Meta, 'keysHash' | 'sessionsHash' | 'leasesHash'>
 
 /** The hash over all that replicas at the same applied index have in common, as 16 hexadecimal digits. */
 export function combinedHash(parts: PartHashes, position: StorePosition): string {
@@ -27,7 +27,7 @@ export function combinedHash(parts: PartHashes, position: StorePosition): string
   if (lineage.checksum !== 0) store.add(ElementKind.Lineage, lineage.checksum, 0, 0, 0, 0)
   const mirroring = mirroringState.encode(position.mirroring)
   if (mirroring.length > 0) store.add(ElementKind.Mirroring, crc32(mirroring), 0, 0, 0, 0)
-  const sum = BigInt.asUintN(64, parts.presentHash + parts.sessionsHash + parts.leasesHash + store.value)
+  const sum = BigInt.asUintN(64, parts.keysHash + parts.sessionsHash + parts.leasesHash + store.value)
   return sum.toString(16).padStart(16, '0')
 }
 
@@ -75,7 +75,7 @@ export class StateHasher {
     try {
       for (const change = new RowReader(row); change.next();) {
         if ((present & (1 << change.position)) === 0) continue
-        if (change.isDeletion) throw damaged(storeKey, 'a deleted key is marked as present')
+        if (change.isDeletion) throw damaged(storeKey, 'a deleted key is marked as live')
         this.#keys++
         const { checksum, revision, createRevision, version, lease } = change
         this.#present.add(ElementKind.Key, checksum, revision, version, createRevision, leaseNumber(lease))
@@ -93,7 +93,7 @@ export class StateHasher {
 
   get parts(): PartHashes {
     return {
-      presentHash: this.#present.value,
+      keysHash: this.#present.value,
       sessionsHash: this.#sessions.value,
       leasesHash: this.#leases.value,
     }

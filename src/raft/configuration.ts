@@ -51,17 +51,17 @@ export type MemberChange =
 export class Refusal {
   readonly reason: string
   /** True if the same change may be possible soon. */
-  readonly passing: boolean
+  readonly retryable: boolean
 
-  constructor(reason: string, { passing = false } = {}) {
+  constructor(reason: string, { retryable = false } = {}) {
     this.reason = reason
-    this.passing = passing
+    this.retryable = retryable
   }
 }
 
 /** One change at a time (§4.1). */
 export const UNFINISHED: Refusal = Object.freeze(
-  new Refusal('an earlier change of members has not ended yet', { passing: true }),
+  new Refusal('an earlier change of members has not ended yet', { retryable: true }),
 )
 
 /** A configuration that is not joint. */
@@ -108,7 +108,7 @@ export function changeSimply(
   if (isJoint(configuration)) return UNFINISHED
   const next = applied(configuration, changes)
   if (countDiffering(configuration.voters, next.voters) > 1)
-    return new Refusal('more than one voter would change at once')
+    return new Refusal('a simple change cannot affect more than one voter')
   return permitted(configuration, next)
 }
 
@@ -120,7 +120,7 @@ export function enterJoint(
 ): Configuration | Refusal {
   if (isJoint(configuration)) return UNFINISHED
   if (configuration.voters.length === 0)
-    return new Refusal('there are no voters that could agree to a change')
+    return new Refusal('there are no voters to approve the change')
   return permitted(
     configuration,
     applied({ ...configuration, outgoing: configuration.voters, autoLeave }, changes),
@@ -145,7 +145,7 @@ function permitted(configuration: Configuration, next: Configuration): Configura
     return configuration.voters.includes(id) && before !== 0 && before !== next.contacts.get(id)?.incarnation
   })
   if (renewed === undefined) return next
-  return new Refusal(`${renewed} has a new disk: it has to become a learner first, in a change of its own`)
+  return new Refusal(`${renewed} has a new disk: make it a learner first, in a separate change`)
 }
 
 /** Makes the changes, one after the other. A change that changes nothing is allowed. */

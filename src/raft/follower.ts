@@ -215,7 +215,7 @@ export class Follower implements RoleBehaviour {
     assert(
       own === undefined || own.checksum === prevChecksum,
       () =>
-        `entry ${prevLogIndex} has a different checksum here than at ${from}, although index and term are equal`,
+        `entry ${prevLogIndex} has the same index and term on ${from}, but a different checksum`,
     )
   }
 

@@ -42,7 +42,7 @@ export function audited(machine: StateMachine, logger: Logger): StateMachine {
   // Not as an option of `child`: if that equals the parent's level, the child follows when `balsa log-level` changes it.
   log.level = 'info'
   const { applied, revision } = machine
-  log.info({ index: applied.index, revision }, 'the audit log has every change after this entry')
+  log.info({ index: applied.index, revision }, 'audit log started: it covers every change after this entry')
   const apply = machine.applyPart.bind(machine)
   const changes = machine.changesFrom(revision + 1)!
   let before = partsOf(machine)

@@ -54,7 +54,7 @@ export class LeadershipTransfer {
     const { clock, driver, electionMs, members } = this.#parts
     const { role, leader: current, term } = driver.status
     if (role !== 'leader')
-      throw new UnavailableError(`${members.self} does not lead: ${current ?? 'no leader is known'}`)
+      throw new UnavailableError(`${members.self} is not the leader: ${current ?? 'no leader is known'}`)
     if (to === members.self) return { leader: to, term }
     const successors = this.#successors(to)
     const ended = new Promise<void>((resolve) => this.#waiting.push(resolve))
@@ -64,7 +64,7 @@ export class LeadershipTransfer {
     const { leader } = driver.status
     if (leader !== undefined && leader !== members.self && (to ?? leader) === leader)
       return { leader, term: driver.status.term }
-    const words = leader === undefined ? 'no new leader is known yet' : `${leader} leads`
+    const words = leader === undefined ? 'no new leader is known yet' : `${leader} is the leader`
     const whom = to === undefined ? 'no other node has' : `${to} has not`
     throw new TimeoutError(`${whom} taken over in time: ${words}`)
   }
@@ -102,14 +102,14 @@ export class LeadershipTransfer {
   #successors(to: NodeId | undefined): readonly NodeId[] {
     const { members, peers } = this.#parts
     if (to !== undefined && members.contactOf(to) === undefined)
-      throw new InvalidArgumentError(`there is no node ${to}: the members are ${members.ids.join(', ')}`)
+      throw new InvalidArgumentError(`unknown node ${to}: the members are ${members.ids.join(', ')}`)
     const asked = peers().filter(({ id }) => (to ?? id) === id)
     const ready = asked.filter(({ connected, features }) => connected && features.includes(TRANSFER_FEATURE))
     if (ready.length > 0) return ready.map(({ id }) => id)
     const old = asked.find(({ connected }) => connected)
     if (old !== undefined)
-      throw new UnavailableError(`${old.id} runs an older release, which cannot be asked to take over`)
+      throw new UnavailableError(`${old.id} runs an older release that does not support leadership transfer`)
     const whom = to === undefined ? 'no other node is' : `${to} is not`
-    throw new UnavailableError(`${members.self} leads, and ${whom} connected to it`)
+    throw new UnavailableError(`${members.self} is the leader, and ${whom} connected to it`)
   }
 }

@@ -24,7 +24,7 @@ import type { StateInForce } from './state/state-in-force.ts'
 export const CHECK_MS = 250
 
 const TOO_MANY_KEYS =
-  'there are too many keys to list them: ask for fewer leases at a time, or without their keys'
+  'too many keys to list: request fewer leases at a time, or omit their keys'
 
 /** The maximum number of leases that one entry ends or stamps. */
 const MAX_IN_ENTRY = 1000
@@ -42,7 +42,7 @@ export interface LeaseParts {
   readonly state: StateInForce
   readonly clock: Clock
   /** The largest answer, in bytes. */
-  readonly maxAnswerBytes: number
+  readonly maxResponseBytes: number
   /** The current cluster time by this leader's count, in milliseconds. */
   clusterTime(): number
   /** Proposes an entry without waiting for the next check. */
@@ -132,12 +132,12 @@ export class LeaseKeeper {
 
   /** Answers a question about leases, or a renewal. A majority must have confirmed that this node leads. */
   answer(read: PendingRead, query: LeaseQuery): void {
-    const { state, maxAnswerBytes } = this.#parts
+    const { state, maxResponseBytes } = this.#parts
     if (!this.#leads()) return read.fail(this.#notLeader())
     const { machine } = state
     const isList = query.leases.length === 0
-    if (isList && !query.limit && machine.leases.size * LISTED_BYTES.min > maxAnswerBytes)
-      return read.fail(invalid(answerTooLarge(maxAnswerBytes)))
+    if (isList && !query.limit && machine.leases.size * LISTED_BYTES.min > maxResponseBytes)
+      return read.fail(invalid(answerTooLarge(maxResponseBytes)))
     const { found, more } = isList
       ? this.#page(query)
       : { found: query.leases.map((lease) => machine.leases.find(lease)), more: false }
@@ -165,16 +165,16 @@ export class LeaseKeeper {
       return { ttlMs, leftMs, keys: query.keys ? machine.keysOf(lease) : [] }
     })
     const rest = { more, count: 0, leases }
-    if ((query.keys || isList) && readResultSize(machine.revision, [], rest) > maxAnswerBytes)
-      return read.fail(invalid(answerTooLarge(maxAnswerBytes)))
+    if ((query.keys || isList) && readResultSize(machine.revision, [], rest) > maxResponseBytes)
+      return read.fail(invalid(answerTooLarge(maxResponseBytes)))
     const response = { revision: machine.revision, entries: [], rest }
     if (long.length > 0) this.#renew({ read, response, leases: long })
     else read.succeed(response)
   }
 
   #page({ limit, after = 0n }: LeaseQuery): { found: HeldLease[]; more: boolean } {
-    const { state, maxAnswerBytes } = this.#parts
-    const size = limit ? Math.min(limit, MAX_REQUEST_ITEMS, maxAnswerBytes / LISTED_BYTES.max) : Infinity
+    const { state, maxResponseBytes } = this.#parts
+    const size = limit ? Math.min(limit, MAX_REQUEST_ITEMS, maxResponseBytes / LISTED_BYTES.max) : Infinity
     const found: HeldLease[] = []
     for (const lease of state.machine.leases.after(after)) {
       if (isOfToken(lease.id)) continue

@@ -58,7 +58,7 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
   await migrateDirectory(disk, {
     ...identity,
     clock,
-    progress: (done, total) => progress('migrating the data of an earlier version', done, total),
+    progress: (done, total) => progress('migrating data from an earlier version', done, total),
   })
   const directory = await openDataDirectory(disk, {
     ...identity,

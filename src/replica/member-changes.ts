@@ -92,7 +92,7 @@ export class MemberChanges {
 
   /** This node no longer leads. The next leader may finish the changes, or drop them. */
   leadershipLost(): void {
-    const lost = leadershipLost('this node no longer leads')
+    const lost = leadershipLost('this node lost leadership')
     for (const { done } of this.#waiting.splice(0)) done(lost)
   }
 
@@ -128,8 +128,8 @@ export class MemberChanges {
     return (
       lacking &&
       (lacking.connected
-        ? `an older release of Balsa, which does not know changes of members, runs on ${lacking.id}`
-        : `${lacking.id} is not connected, and may run a release of Balsa that does not know changes of members`)
+        ? `${lacking.id} runs an older release of Balsa that does not support membership changes`
+        : `${lacking.id} is not connected, and may run a release of Balsa that does not support membership changes`)
     )
   }
 
@@ -149,12 +149,12 @@ export class MemberChanges {
     const { members, peers } = this.#parts
     const type = MEMBER_ACTIONS.find((known) => known === action)
     const known = members.contactOf(id)
-    if (type === undefined) return `${JSON.stringify(action)} is not a change of members`
-    if (id === '') return 'a change of members needs the id of the node'
+    if (type === undefined) return `unknown membership action ${JSON.stringify(action)}`
+    if (id === '') return 'a membership change requires a node id'
     if (type === 'remove') return { type, id }
     if (known === undefined && type !== 'learner') return `${id} is not a member`
     if (known === undefined && given.peerAddress === '')
-      return `the address of ${id} for other nodes is missing`
+      return `missing peer address for ${id}`
     // An address that was never set stays out of the configuration: each node uses the one in its own settings.
     const kept = members.configuration.contacts.get(id)
     const contact: Contact = {
@@ -164,12 +164,11 @@ export class MemberChanges {
     }
     if (type === 'learner' && known !== undefined && !this.#mayJoin(id, given.incarnation))
       return (
-        `${id} is a member already, with another data directory: give the new node another id, ` +
-        `or let it take the place of the old one with: balsa members replace ${id}`
+        `${id} is already a member, with a different data directory: give the new node another id, ` + `or replace the old one with: balsa members replace ${id}`
       )
     const met = kept?.incarnation || this.#parts.incarnationOf(id)
     if (type === 'update' && given.incarnation !== 0 && met !== undefined && given.incarnation !== met)
-      return `the node that says it is ${id} has another data directory than the member`
+      return `the node claiming to be ${id} has a different data directory than that member`
     // A newcomer says its incarnation. A member was asked when it connected.
     const isNewcomer = given.incarnation !== 0 && type !== 'update'
     const tooOld = isNewcomer ? this.#parts.levels.refusalOf(id, given.featureLevel) : undefined
@@ -177,7 +176,7 @@ export class MemberChanges {
     if (type !== 'replace') return { type, id, contact }
     const renewed = peers.renewed(id)
     if (renewed === undefined)
-      return `${id} has not come back with a new data directory: start it with an empty one`
+      return `${id} has not reconnected with a new data directory: start it with an empty one`
     const { incarnation, clientAddress } = renewed
     return { type: 'learner', id, contact: { ...contact, incarnation, clientAddress } }
   }
@@ -233,8 +232,8 @@ function isSame(before: Configuration, after: Configuration): boolean {
 }
 
 /** Translates a refusal of the algorithm, which knows no codes. */
-function refused({ reason, passing }: Refusal): ErrorDetail {
-  return passing ? refusal('UNAVAILABLE', reason) : invalid(reason)
+function refused({ reason, retryable }: Refusal): ErrorDetail {
+  return retryable ? refusal('UNAVAILABLE', reason) : invalid(reason)
 }
 
 const DANGER = 'that would endanger the cluster'
@@ -271,13 +270,13 @@ export function dangerOf(
   if (2 * working.length <= after.voters.length) {
     const connected = working.join(' and ') || 'none'
     return atRisk(
-      `of the voters ${after.voters.join(', ')}, only ${connected} would be connected to the leader, which is no majority`,
+      `of the voters ${after.voters.join(', ')}, only ${connected} would be connected to the leader, which is not a majority`,
     )
   }
   const adds = membersOf(after).some((id) => !membersOf(before).includes(id))
   const unwell = before.learners.find((id) => after.learners.includes(id) && !standingOf(id).connected)
   if (adds && unwell !== undefined) {
-    return atRisk(`${unwell} was added before and is not connected to the leader: repair or remove it first`)
+    return atRisk(`${unwell} was added earlier and is not connected to the leader: repair or remove it first`)
   }
   return undefined
 }

@@ -23,7 +23,7 @@ export interface ReadParts {
   readonly clock: Clock
   readonly leases: Pick<LeaseKeeper, 'answer'>
   /** The largest answer to a read of several keys, in bytes. */
-  readonly maxAnswerBytes: number
+  readonly maxResponseBytes: number
   /** The last entry that must be applied before this read is served; 0 if it need not wait. */
   entryBefore(body: ReadRequest): LogIndex
   /** A client reads page by page at this revision. */
@@ -243,7 +243,7 @@ export class WaitingReads {
   #answer(request: PendingRead): void {
     const { body, user } = request
     const { keys, range, leases, revision } = body
-    const { state, maxAnswerBytes } = this.#parts
+    const { state, maxResponseBytes } = this.#parts
     const { machine } = state
     const { rights } = machine
     if (request.congested) return request.fail(tooBusy())
@@ -257,12 +257,12 @@ export class WaitingReads {
     const incomplete = copyRefusal(machine.mirroring)
     if (incomplete !== undefined) return request.fail(incomplete)
     if (range !== undefined) {
-      const pageBytes = Math.min(body.pageBytes ?? Infinity, maxAnswerBytes)
+      const pageBytes = Math.min(body.pageBytes ?? Infinity, maxResponseBytes)
       return this.#long.begin(machine.readRange(range, revision, pageBytes), request)
     }
-    if (revision !== 0) return this.#long.begin(machine.readAt(keys, revision, maxAnswerBytes), request)
-    const entries = presentOfAll(machine, keys, maxAnswerBytes)
-    if (entries === undefined) request.fail(invalid(answerTooLarge(maxAnswerBytes)))
+    if (revision !== 0) return this.#long.begin(machine.readAt(keys, revision, maxResponseBytes), request)
+    const entries = presentOfAll(machine, keys, maxResponseBytes)
+    if (entries === undefined) request.fail(invalid(answerTooLarge(maxResponseBytes)))
     else request.succeed({ revision: machine.revision, entries })
   }
 

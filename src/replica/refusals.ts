@@ -10,22 +10,22 @@ export type LeaderLookup = (id: NodeId) => string
 export function notLeader(
   status: RoleStatus,
   clientAddressOf: LeaderLookup,
-  reason = 'this node does not lead',
+  reason = 'this node is not the leader',
 ): ErrorDetail {
   const { role, leader, term } = status
   if (leader === undefined || role === 'leader') {
-    const why = 'an election is under way, or no majority is connected'
+    const why = 'an election is in progress, or no majority is connected'
     return refusal('UNAVAILABLE', `${reason}, and no leader is known in term ${term}: ${why}`)
   }
   const hint: LeaderHint = { id: leader, clientAddress: clientAddressOf(leader), term }
-  return { ...refusal('NOT_LEADER', `${reason}: ${leader} does`), leader: hint }
+  return { ...refusal('NOT_LEADER', `${reason}: the leader is ${leader}`), leader: hint }
 }
 
 /** The node stopped leading while the write was in its log. The next leader may commit the write or replace it. */
 export function leadershipLost(reason: string): ErrorDetail {
   return {
     code: 'UNAVAILABLE',
-    message: `${reason}, before the write was committed: it may or may not happen`,
+    message: `${reason} before the write was committed: it may or may not be applied`,
     notExecuted: false,
     leader: undefined,
   }
@@ -33,7 +33,7 @@ export function leadershipLost(reason: string): ErrorDetail {
 
 /** A snapshot has replaced the state that was being read. */
 export function stateReplaced(): ErrorDetail {
-  return refusal('UNAVAILABLE', 'a snapshot has replaced the state of this node during the read: try again')
+  return refusal('UNAVAILABLE', "a snapshot replaced this node's state during the read: try again")
 }
 
 /** Too many requests are waiting, or too many bytes. */
@@ -44,7 +44,7 @@ export function tooBusy(): ErrorDetail {
 
 /** Not all nodes know what the entry needs. */
 export function tooEarly(): ErrorDetail {
-  const message = 'this needs a newer release of Balsa on all nodes, and all of them connected'
+  const message = 'this feature requires all nodes to be connected and running a newer release of Balsa'
   return refusal('UNAVAILABLE', message)
 }
 
@@ -68,7 +68,7 @@ export function lowSpace(nodes: readonly (readonly [NodeId, number])[], minFreeB
  */
 export function lowMemory(id: NodeId, limitBytes: number, isFull: boolean): ErrorDetail {
   const message =
-    `low on memory: the index fills its share of ${id}'s ${mebibytes(limitBytes)}. ` +
+    `low on memory: the index has used up its share of ${id}'s ${mebibytes(limitBytes)}. ` +
     (isFull
       ? 'Writes are refused until history is compacted or memory is added; reads and deletes still work'
       : 'New keys and leases are refused until keys are deleted or memory is added; reads, overwrites and deletes still work')

@@ -22,13 +22,13 @@ function statusOfReset(code: number): StreamStatus {
   switch (code) {
     // Some servers do this at the deadline.
     case ErrorCode.Cancel:
-      return reset(status.CANCELLED, 'the other side has cancelled the call')
+      return reset(status.CANCELLED, 'the peer canceled the call')
     case ErrorCode.EnhanceYourCalm:
-      return reset(status.RESOURCE_EXHAUSTED, 'the call takes too much, or too many answers are unread')
+      return reset(status.RESOURCE_EXHAUSTED, 'the call uses too many resources, or too many responses are unread')
     case ErrorCode.InadequateSecurity:
       return reset(status.PERMISSION_DENIED, 'the connection is not secure enough for the call')
   }
-  return reset(status.INTERNAL, `the other side has reset the call with code ${code} of HTTP/2`)
+  return reset(status.INTERNAL, `the peer reset the stream with HTTP/2 error code ${code}`)
 }
 
 /** The client's end of a message stream, on a connection that may have other streams. */

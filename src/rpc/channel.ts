@@ -53,7 +53,7 @@ export class Channel {
           if (isFirst && current.isRefused) current = attempt(false)
           else if (why !== undefined) answered.failed(why, current.trailers)
           else if (response !== undefined) answered.answered(response, current.trailers)
-          else answered.failed({ code: status.INTERNAL, details: 'the answer has no message' }, undefined)
+          else answered.failed({ code: status.INTERNAL, details: 'the response has no message' }, undefined)
         },
       }
       const stream = new CalledStream(this.#open(), path, { maxMessageBytes, headers }, listener)

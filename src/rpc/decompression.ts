@@ -27,8 +27,8 @@ export function decompress(
   if (run === undefined) {
     queueMicrotask(() => {
       if (encoding === 'identity') {
-        fail(status.INTERNAL, 'Received a compressed message, and no grpc-encoding says how')
-      } else fail(status.UNIMPLEMENTED, `Received message with the unknown grpc-encoding ${encoding}`)
+        fail(status.INTERNAL, 'Received a compressed message without a grpc-encoding')
+      } else fail(status.UNIMPLEMENTED, `Received message with unknown grpc-encoding ${encoding}`)
     })
     return
   }

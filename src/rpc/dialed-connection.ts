@@ -108,7 +108,7 @@ export class DialedConnection implements ConnectionListener, Pingable {
     this.#host.proven()
     const { keepalive } = this.#options
     if (keepalive === undefined) return
-    const details = 'the other side does not answer pings'
+    const details = 'the peer is not responding to pings'
     this.#keepalive = new Keepalive(this, keepalive, () => this.#fail({ code: status.UNAVAILABLE, details }))
   }
 

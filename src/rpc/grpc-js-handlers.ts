@@ -29,7 +29,7 @@ export function handlersOf(
     Object.entries(definition).map(([name, method]) => {
       const found =
         implementation[name] ?? implementation[method.originalName ?? ''] ?? implementation[lower(name)]
-      if (found === undefined) throw new TypeError(`nothing implements ${method.path}`)
+      if (found === undefined) throw new TypeError(`no implementation for ${method.path}`)
       const run = found.bind(implementation) as unknown as Implementation
       return [method.path, (stream: AcceptedStream) => begin(new ServiceCall(stream, method), method, run)]
     }),

@@ -8,26 +8,26 @@ import { status } from './status.ts'
  * help are UNAVAILABLE, and where gRPC says INTERNAL or UNKNOWN, it is UNIMPLEMENTED: somebody has to correct an address or a proxy.
  */
 const MEANINGS: Readonly<Record<string, readonly [code: number, name: string, advice: string]>> = {
-  401: [status.UNAUTHENTICATED, 'Unauthorized', 'a proxy there asks for a login'],
-  403: [status.PERMISSION_DENIED, 'Forbidden', 'a proxy there does not let the call pass'],
+  401: [status.UNAUTHENTICATED, 'Unauthorized', 'a proxy requires authentication'],
+  403: [status.PERMISSION_DENIED, 'Forbidden', 'a proxy rejected the call'],
   404: [
     status.UNIMPLEMENTED,
     'Not Found',
-    'nothing there leads to a node: correct the address, or the routes of the proxy',
+    'no route to a node: check the address and the proxy routes',
   ],
-  407: [status.UNAUTHENTICATED, 'Proxy Authentication Required', 'a proxy there asks for a login'],
-  408: [status.UNAVAILABLE, 'Request Timeout', 'a proxy there gave up too early'],
+  407: [status.UNAUTHENTICATED, 'Proxy Authentication Required', 'a proxy requires authentication'],
+  408: [status.UNAVAILABLE, 'Request Timeout', 'a proxy timed out too early'],
   413: [
     status.UNIMPLEMENTED,
     'Content Too Large',
-    'a proxy there limits the size of requests: raise its limit',
+    'a proxy limits the request size: raise its limit',
   ],
-  425: [status.UNAVAILABLE, 'Too Early', 'a proxy there wants the call again'],
-  429: [status.UNAVAILABLE, 'Too Many Requests', 'a proxy there limits the rate of requests'],
-  500: [status.UNAVAILABLE, 'Internal Server Error', 'a proxy there failed: see its log'],
-  502: [status.UNAVAILABLE, 'Bad Gateway', 'a proxy there does not reach a node, or not by HTTP/2'],
-  503: [status.UNAVAILABLE, 'Service Unavailable', 'a proxy there knows no node that serves'],
-  504: [status.UNAVAILABLE, 'Gateway Timeout', 'a node did not answer the proxy there in time'],
+  425: [status.UNAVAILABLE, 'Too Early', 'a proxy requested a retry'],
+  429: [status.UNAVAILABLE, 'Too Many Requests', 'a proxy is rate limiting requests'],
+  500: [status.UNAVAILABLE, 'Internal Server Error', 'a proxy failed: check its log'],
+  502: [status.UNAVAILABLE, 'Bad Gateway', 'a proxy cannot reach a node, or is not using HTTP/2'],
+  503: [status.UNAVAILABLE, 'Service Unavailable', 'a proxy has no available node'],
+  504: [status.UNAVAILABLE, 'Gateway Timeout', 'a proxy timed out waiting for a node'],
 }
 
 /** Statuses from 500 on for which another try is pointless: what was asked is not supported, or somebody has to log in first. */
@@ -47,7 +47,7 @@ export function httpStatusOf(headers: Headers): StreamStatus | undefined {
   if (http !== '200') return statusFor(http, headers.get('location'))
   const type = headers.get('content-type')
   if (type === undefined || /^application\/grpc(?:[+;]|$)/i.test(type)) return undefined
-  const details = `a page (${printable(type)}) instead of gRPC: a web server is there, or a proxy that asks for a login`
+  const details = `received a web page (${printable(type)}) instead of gRPC: this is a web server, or a proxy that requires a login`
   return { code: status.UNIMPLEMENTED, details }
 }
 
@@ -57,7 +57,7 @@ export function http1StatusOf(first: Uint8Array, hasTls: boolean): StreamStatus 
   if (http === undefined) return undefined
   const { code, details } = statusFor(http, undefined)
   if (code === status.UNAVAILABLE) return { code, details }
-  const advice = hasTls ? 'turn on HTTP/2 there' : 'turn on HTTP/2 there, or use https:// if the port has TLS'
+  const advice = hasTls ? 'enable HTTP/2 on the server' : 'enable HTTP/2 on the server, or use https:// if the port uses TLS'
   return { code: status.UNIMPLEMENTED, details: `HTTP/1.1 (status ${http}) instead of gRPC: ${advice}` }
 }
 
@@ -68,10 +68,10 @@ function statusFor(http: string, location: string | undefined): StreamStatus {
 
 function unnamed(http: string, location: string | undefined): readonly [number, string, string] {
   if (http.startsWith('5') && !LASTING.has(http))
-    return [status.UNAVAILABLE, '', 'a proxy there failed: see its log']
+    return [status.UNAVAILABLE, '', 'a proxy failed: check its log']
   if (location !== undefined)
-    return [status.UNIMPLEMENTED, '', `a redirection to ${printable(location)}, where no gRPC client goes`]
-  return [status.UNIMPLEMENTED, '', 'something there does not speak gRPC']
+    return [status.UNIMPLEMENTED, '', `redirected to ${printable(location)}, but gRPC clients do not follow redirects`]
+  return [status.UNIMPLEMENTED, '', 'the server does not speak gRPC']
 }
 
 /** Text of the other side, which may be anything, for a message on one line. */

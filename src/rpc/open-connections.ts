@@ -158,7 +158,7 @@ export class OpenConnections {
   #log(why: string): void {
     const { clock, logger } = this.#parts
     const what = { connections: this.#admitted.size, refused: this.#unlogged }
-    logger.warn(what, `connections are refused: ${why}`)
+    logger.warn(what, `refusing connections: ${why}`)
     this.#unlogged = 0
     this.#logTimer = clock.after(LOG_EVERY_MS, () => {
       this.#logTimer = undefined

@@ -103,7 +103,7 @@ export class Server {
         this.#net.off('error', failed)
         // The process has no file descriptor left. Without a listener, the error would end the process.
         this.#net.on('error', (error) => this.#options.connections.exhausted(error.message))
-        this.#net.on('drop', () => this.#options.connections.exhausted('there are too many connections'))
+        this.#net.on('drop', () => this.#options.connections.exhausted('too many open connections'))
         resolve((this.#net.address() as AddressInfo).port)
       }
       this.#net.once('error', failed).once('listening', listening).listen({ host, port })
@@ -288,7 +288,7 @@ class ClientConnection implements AcceptedConnection {
     if (known === undefined) {
       if (!isCall(headers)) return this.#acceptPlain(stream, headers)
       if (headers.isCut) {
-        const details = `the metadata of the call is too large: at most ${this.#limits.headerBytes} bytes are allowed`
+        const details = `call metadata is too large: the limit is ${this.#limits.headerBytes} bytes`
         return this.#refuse(stream, { code: status.RESOURCE_EXHAUSTED, details })
       }
     }
@@ -323,7 +323,7 @@ class ClientConnection implements AcceptedConnection {
       stream.reset(ErrorCode.EnhanceYourCalm)
       return undefined
     }
-    if (headers.isCut) return answerInWords(stream, headers, 431, 'The headers of the request are too large.')
+    if (headers.isCut) return answerInWords(stream, headers, 431, 'The request headers are too large.')
     if (refusal !== undefined) {
       this.drain()
       return answerInWords(stream, headers, 403, refusal)
@@ -378,7 +378,7 @@ class ClientConnection implements AcceptedConnection {
   ): StreamListener | undefined {
     const handler = this.#streams.get(path)
     if (handler === undefined) {
-      return this.#refuse(stream, { code: status.UNIMPLEMENTED, details: `There is no method ${path}` })
+      return this.#refuse(stream, { code: status.UNIMPLEMENTED, details: `Unknown method ${path}` })
     }
     const { remoteAddress, remotePort } = this.#arrival.socket
     // A node forwards the streams of many clients. One that does not read must not count against the others.

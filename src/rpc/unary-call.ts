@@ -210,7 +210,7 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
       if (this.#messages > 0)
         this.#refuse(status.UNIMPLEMENTED, `Received a second request message for ${this.path}`)
       else if (this.#reader.hasBegun)
-        this.#refuse(status.INTERNAL, `The request message for ${this.path} is cut off`)
+        this.#refuse(status.INTERNAL, `Received a truncated request message for ${this.path}`)
     }
     if (this.#isOver) return
     if (this.#messages === 0)

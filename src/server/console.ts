@@ -17,7 +17,7 @@ export function lazyConsole(
       .then((handle) => handle(path, request, response))
       .catch((error: Error) => {
         if (!response.headersSent) response.writeHead(500, { 'Content-Type': 'text/plain; charset=utf-8' })
-        response.end(`The console cannot be loaded: ${error.message}\n`)
+        response.end(`Cannot load the console: ${error.message}\n`)
       })
     return true
   }

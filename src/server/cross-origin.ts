@@ -9,7 +9,7 @@ const ALLOWED = Object.freeze({
   'Access-Control-Allow-Headers': 'accept, content-type, authorization',
 })
 
-const REFUSAL = 'This node answers web pages only from the origins that --cors names.\n'
+const REFUSAL = 'Origin not allowed. Add it to --cors to allow requests from this web page.\n'
 
 /**
  * Keeps websites away from the store. A browser sends a form, or a POST of plain text, to any address without asking there

@@ -30,7 +30,7 @@ export async function openHealthPort(
       server.once('error', reject).listen({ host, port }, () => {
         server.off('error', reject)
         // The process has no file descriptor left. Without a listener, the error would end it.
-        server.on('error', (error) => logger.warn(`a health check was not accepted: ${error.message}`))
+        server.on('error', (error) => logger.warn(`cannot accept a health check connection: ${error.message}`))
         resolve((server.address() as AddressInfo).port)
       })
     })

@@ -37,7 +37,7 @@ export class NodeHealth {
   /** The checks of liveness. If one fails, only a new process can help. */
   live(): readonly HealthCheck[] {
     const stopped = this.#stage === 'stopped'
-    const words = stopped ? 'it has stopped' : 'it runs'
+    const words = stopped ? 'stopped' : 'running'
     return [{ name: 'node', etcdName: 'serializable_read', passed: !stopped, words }]
   }
 
@@ -45,9 +45,9 @@ export class NodeHealth {
   ready(): readonly HealthCheck[] {
     const { leader, id, peers, term, toReplay, notServing } = this.#view()
     const runs = this.#stage === 'running'
-    const leads = leader === id ? 'this node leads' : `${leader} leads`
+    const leads = leader === id ? 'this node is the leader' : `${leader} is the leader`
     return [
-      { name: 'node', passed: runs, words: runs ? 'it runs' : 'it is stopping' },
+      { name: 'node', passed: runs, words: runs ? 'running' : 'stopping' },
       {
         name: 'leader',
         etcdName: 'linearizable_read',
@@ -60,8 +60,8 @@ export class NodeHealth {
         passed: toReplay === 0 && notServing === undefined,
         words:
           toReplay === 0
-            ? (notServing ?? 'it is loaded')
-            : `${toReplay} entries of the log are still to be applied`,
+            ? (notServing ?? 'loaded')
+            : `${toReplay} log entries left to apply`,
       },
     ]
   }

@@ -16,9 +16,9 @@ export function checkPaths(config: NodeConfig): string[] {
     const found = shellPath(path)
     if (found === undefined) return
     const wrong = `--${flagOf(key)} ${path} ${found.why}`
-    if (!isThere) throw new ConfigurationError(`${wrong}: give ${found.meant}`)
+    if (!isThere) throw new ConfigurationError(`${wrong}: use ${found.meant}`)
     warnings.push(
-      `${wrong}: this node uses ${resolve(path)}. Stop it, move that to ${found.meant}, and give this`,
+      `${wrong}: this node uses ${resolve(path)}. Stop the node, move that to ${found.meant}, and use the new path`,
     )
   }
   check('data', config.dataDir, existsSync(join(config.dataDir, IDENTITY_FILE)))

@@ -43,10 +43,10 @@ export class PeersOnly {
     if (mark !== undefined) this.#marks.set(connection, mark)
     if (this.#greeted.has(headers.get(':path')!)) return undefined
     if (mark === undefined) {
-      return grpcError(invalid(`this is the port for nodes; clients use ${this.#clientAddress}`))
+      return grpcError(invalid(`this is the peer port; clients use ${this.#clientAddress}`))
     }
     if (this.#isKnown(mark, connection)) return undefined
-    const message = 'the request was forwarded by a node that this node does not know'
+    const message = 'the request was forwarded by an unknown node'
     return grpcError({ code: 'UNAVAILABLE', message, notExecuted: true, leader: undefined })
   }
 

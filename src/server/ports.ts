@@ -64,7 +64,7 @@ export async function openClientPort(config: NodeConfig, logger: Logger, peers: 
   const rules = rulesForClients(config.maxConnections, openFiles, peers)
   if (rules.most < config.maxConnections) {
     const what = { maxConnections: rules.most, openFiles }
-    logger.info(what, 'fewer clients can connect than --max-connections allows')
+    logger.info(what, 'the open file limit allows fewer client connections than --max-connections')
   }
   const connections = new OpenConnections(rules, { clock, logger })
   const backlog = new NodeBacklog(config.responseBytes, clock)
@@ -160,8 +160,7 @@ export function rulesForClients(wanted: number, openFiles: number, peers: number
   const free = Math.max(Math.floor(openFiles * (1 - SHARE_OF_TABLES)) - reserved, 2)
   const most = Math.floor(Math.min(wanted, free * 0.9))
   const refusal =
-    `this node has reached its limit of ${most} client connections (--max-connections, or fewer if the system allows ` +
-    'few open files): close unused connections, or use another node'
+    `this node has reached its limit of ${most} client connections (--max-connections, or fewer if the open file ` + 'limit is low): close unused connections, or use another node'
   return { most, spare: Math.floor(Math.min(free - most, MOST_SPARE)), refusal }
 }
 
@@ -171,7 +170,7 @@ function rulesForPeers(peersOnly: PeersOnly): ConnectionRules {
     most: 0,
     spare: STRANGERS,
     alwaysAdmitted: (connection) => peersOnly.isPeer(connection),
-    refusal: 'this is the port for nodes, and too many connections to it are not from nodes',
+    refusal: 'this is the peer port, and it has too many connections that are not from peers',
   }
 }
 
@@ -222,10 +221,10 @@ export async function listenOn(
         throw new ConfigurationError(`${why} ${advice}`, { cause: error })
       }
       if (clock.now() >= until) {
-        const advice = `This machine does not have the address: start the node again once it does, or correct ${flag}`
+        const advice = `This machine does not have that address: restart the node once it does, or correct ${flag}`
         throw new NotReadyError(`${why} ${advice}`, { cause: error })
       }
-      if (attempt === 1) logger.warn(`${why} The node waits for the address of ${flag}`)
+      if (attempt === 1) logger.warn(`${why} Waiting for the ${flag} address to become available`)
     }
     await new Promise<void>((resolve) => clock.after(PAUSE_MS, resolve))
   }

@@ -28,13 +28,13 @@ export async function startTracing(
       endpoint !== undefined &&
       !(/^https?:\/\//.test(endpoint) && URL.canParse(endpoint))
     )
-      throw new Error('set OTEL_EXPORTER_OTLP_ENDPOINT to a URL that begins with http:// or https://')
+      throw new Error('set OTEL_EXPORTER_OTLP_ENDPOINT to a URL that starts with http:// or https://')
     const { OTLPTraceExporter } = await EXPORTERS[protocol as keyof typeof EXPORTERS]()
     const tracer = new OpenTelemetryTracer(new OTLPTraceExporter(), node, logger)
-    logger.info({ protocol }, 'traces are on')
+    logger.info({ protocol }, 'tracing enabled')
     return tracer
   } catch (error) {
-    logger.warn(`traces are off: ${(error as Error).message}`)
+    logger.warn(`tracing disabled: ${(error as Error).message}`)
     return undefined
   }
 }

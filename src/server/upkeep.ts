@@ -126,7 +126,7 @@ class AddressReports {
       await channels.ask(membersMethod, request, leader.id, ASK_MS)
     } else if ((await replica.memberChanges.change(request)) === undefined) {
       const moved = Object.fromEntries(changes.map((change) => [change.id, change.peerAddress]))
-      logger.info({ moved }, 'members have moved: their new addresses are recorded')
+      logger.info({ moved }, 'recorded new member addresses')
     }
   }
 }

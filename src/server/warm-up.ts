@@ -127,7 +127,7 @@ async function run(parts: WarmUpParts, isOver: () => boolean): Promise<void> {
     logger.debug({ milliseconds: Math.round(performance.now() - began) }, 'warmed up')
   } catch (error) {
     remove()
-    logger.info({ err: error }, 'the warm-up failed: occasional calls may be a little slower')
+    logger.info({ err: error }, 'warm-up failed: occasional calls may be slightly slower')
   } finally {
     process.off('exit', remove)
   }

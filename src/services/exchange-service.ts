@@ -242,7 +242,7 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
 
   #unreadable(error: unknown): void {
     if (!(error instanceof WireError)) throw error
-    this.#refuse(`a frame cannot be read: ${error.message}`)
+    this.#refuse(`malformed frame: ${error.message}`)
   }
 
   left(bytes: number): void {
@@ -276,12 +276,12 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
     if (hello.protocolMin > max || hello.protocolMax < min) {
       const theirs = `${hello.protocolMin} to ${hello.protocolMax}`
       this.#refuse(
-        `the client speaks protocol ${theirs}, this node ${min} to ${max}: use versions closer to each other`,
+        `the client supports protocol ${theirs}, but this node supports ${min} to ${max}: use compatible versions`,
       )
       return
     }
     if (hello.clusterId.length > 0 && Buffer.compare(hello.clusterId, replica.cluster.clusterId) !== 0) {
-      this.#refuse('this node belongs to another cluster than the one the client knows: check the endpoints')
+      this.#refuse('this node belongs to a different cluster than the client expects: check the endpoints')
       return
     }
     const leader = replica.leaderHint()

@@ -123,7 +123,7 @@ export const KV_METHODS = withPaths({
       if (!isOwnPassword(body.operation, user) || !callers.hasToken(caller))
         return store.write(body, request, bytes)
       request.fail(
-        refusal('PERMISSION_DENIED', 'a token is not enough to set your password: log in with the old one'),
+        refusal('PERMISSION_DENIED', 'cannot change your password with a token: log in with your current password'),
       )
     },
   } satisfies Write,

@@ -25,16 +25,16 @@ export function logLevelHere(
     execute(request) {
       const { level, node } = request.body
       if (node !== '' && node !== id)
-        return request.fail(refusal('UNAVAILABLE', `this is another node, ${id}`))
+        return request.fail(refusal('UNAVAILABLE', `wrong node: this is ${id}`))
       void callers.refusalOf(request.caller).then((denied) => {
         if (denied !== undefined) return request.fail(denied)
         const previous = logger.level
         if (level !== '' && level !== previous) {
           if (!LOG_LEVELS.some((name) => name === level))
-            return request.fail(invalid(`that is not a log level: give one of ${LOG_LEVELS.join(', ')}`))
+            return request.fail(invalid(`invalid log level: expected one of ${LOG_LEVELS.join(', ')}`))
           // Logged whatever the two levels are, so that a log that falls silent says why.
           logger.level = 'info'
-          logger.info({ from: previous, to: level, user: request.user }, 'the log level has changed')
+          logger.info({ from: previous, to: level, user: request.user }, 'log level changed')
           logger.level = level
         }
         request.succeed({ level: logger.level, previous })

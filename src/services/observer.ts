@@ -12,7 +12,7 @@ import type { Request } from './request.ts'
 const WAITS_FOR = Object.freeze({
   retry: 'a leader to be found',
   queue: 'earlier writes',
-  commit: 'the disks of a majority',
+  commit: 'a majority to store the write',
   apply: 'the state machine',
   confirm: 'a majority to confirm the leader',
   read: 'the state to be read',
@@ -108,7 +108,7 @@ export class RequestObserver {
     }
     const longest = stages.reduce((a, b) => (b.to - b.from > a.to - a.from ? b : a))
     if (ms > log.limitMs) log.slow('request', ms, WAITS_FOR[longest.name], fields)
-    else log.debug('answered a request', { ms: rounded(ms), ...fields })
+    else log.debug('handled a request', { ms: rounded(ms), ...fields })
   }
 }
 

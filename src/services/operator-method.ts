@@ -25,7 +25,7 @@ export function operatorMethod<Request, Answer extends object>(
     if (!replica.rights.enabled && !caller.isLocal && !caller.forwarded) {
       return refusal(
         'PERMISSION_DENIED',
-        'with access control off, this is only allowed on the machine of the node: run it there, or turn access control on and log in as root',
+        "with access control off, this is only allowed from the node's own machine: run it there, or turn access control on and log in as root",
       )
     }
     if (replica.status.role !== 'leader')

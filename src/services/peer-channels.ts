@@ -64,7 +64,7 @@ export class PeerChannels {
       })
       const timer = startTimer(timeoutMs, () => {
         call.abort()
-        fail({ code: status.DEADLINE_EXCEEDED, details: `${id} did not answer in time` })
+        fail({ code: status.DEADLINE_EXCEEDED, details: `${id} did not respond in time` })
       })
     })
     return method.responseDeserialize(Buffer.from(response))
@@ -85,7 +85,7 @@ export function unreached(why: StreamStatus, leader: NodeId): ErrorDetail {
   const timedOut = why.code === status.DEADLINE_EXCEEDED
   return {
     code: timedOut ? 'TIMEOUT' : 'UNAVAILABLE',
-    message: `the leader, ${leader}, ${timedOut ? 'did not answer in time' : `could not be reached: ${why.details}`}`,
+    message: `the leader, ${leader}, ${timedOut ? 'did not respond in time' : `could not be reached: ${why.details}`}`,
     notExecuted: why.unprocessed === true,
     leader: undefined,
   }

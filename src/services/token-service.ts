@@ -48,11 +48,11 @@ async function issue(
   const { rights } = source
   // A node may do everything, but it is no user.
   const name = call.isNode ? undefined : await callers.userOf(call)
-  if (rights.table.users.length === 0) return invalid('this cluster has no users, and so no tokens')
+  if (rights.table.users.length === 0) return invalid('cannot issue a token: this cluster has no users')
   const stored = name === undefined ? undefined : rights.user(name)?.password
   if (name === undefined || stored === undefined) return unauthenticated(name)
   if (stored.length === 0)
-    return invalid(`${name} has no password, which signs tokens: a certificate needs none`)
+    return invalid(`cannot issue a token: ${name} has no password to sign it with, and certificate login needs no token`)
   const wantedMs = Math.ceil(Date.now() / 1000 + seconds) * 1000
   const expiresAtMs = Math.min(wantedMs, callers.expiryOf(call))
   return { token: tokenFor(name, stored, expiresAtMs), expiresAtMs }
@@ -63,7 +63,7 @@ function wantedSeconds(request: Uint8Array): number | string {
   try {
     const { ttlSeconds } = issueTokenRequest.decode(request)
     if (ttlSeconds > MOST_TOKEN_SECONDS)
-      return `a token lives for ${MOST_TOKEN_SECONDS} seconds (30 days) at most`
+      return `the maximum token lifetime is ${MOST_TOKEN_SECONDS} seconds (30 days)`
     return ttlSeconds === 0 ? DEFAULT_SECONDS : ttlSeconds
   } catch (error) {
     if (!(error instanceof WireError)) throw error

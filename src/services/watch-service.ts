@@ -44,7 +44,7 @@ class WatchStream implements IncomingListener, WatchSink {
   }
 
   message(bytes: Uint8Array): void {
-    if (this.#hasAsked) return this.#refuse('a watch has one request')
+    if (this.#hasAsked) return this.#refuse('a watch stream accepts only one request')
     this.#hasAsked = true
     try {
       const request = watchRequest.decode(bytes)
@@ -53,7 +53,7 @@ class WatchStream implements IncomingListener, WatchSink {
       else this.#refuse(problem.message)
     } catch (error) {
       if (!(error instanceof WireError)) throw error
-      this.#refuse(`the request cannot be read: ${error.message}`)
+      this.#refuse(`malformed request: ${error.message}`)
     }
   }
 
@@ -129,6 +129,6 @@ function refusalFor(followed: Uint8Array, { clusterId, ancestors }: ClusterIds):
   const isFollowed = (id: Uint8Array): boolean => Buffer.compare(id, followed) === 0
   if (followed.length === 0 || isFollowed(clusterId)) return undefined
   return ancestors.some(isFollowed)
-    ? refusal('RESTORED', 'the cluster was restored: read the present again, and watch from there')
-    : refusal('WRONG_CLUSTER', 'this node belongs to another cluster: check the endpoints')
+    ? refusal('RESTORED', 'the cluster was restored: read the current state again and watch from there')
+    : refusal('WRONG_CLUSTER', 'this node belongs to a different cluster: check the endpoints')
 }

@@ -179,7 +179,7 @@ async function assertUnused(disk: Disk, database: Database): Promise<void> {
 
 async function assertEmpty(disk: Disk, stateStore: StateStore): Promise<void> {
   for await (const page of stateStore.scan(new Uint8Array(0))) {
-    if (page.length > 0) throw damaged(`The identity in ${disk.path} is missing, but there is a state`)
+    if (page.length > 0) throw damaged(`The identity in ${disk.path} is missing, but the state is not empty`)
   }
 }
 
@@ -189,13 +189,12 @@ async function assertEmpty(disk: Disk, stateStore: StateStore): Promise<void> {
  */
 export function checkAnchor(state: LogPosition, recovered: RecoveredLog, path: string): void {
   const { anchor, boundary, last } = recovered
-  const what = `The state in ${path} holds everything up to entry ${state.index}`
-  if (state.index < boundary.index) throw damaged(`${what}, but the log begins after entry ${boundary.index}`)
-  if (anchor === undefined) throw damaged(`${what}, but the log ends with entry ${last.index}`)
+  const what = `The state in ${path} includes everything up to entry ${state.index}`
+  if (state.index < boundary.index) throw damaged(`${what}, but the log starts after entry ${boundary.index}`)
+  if (anchor === undefined) throw damaged(`${what}, but the log ends at entry ${last.index}`)
   if (anchor.index !== state.index || anchor.term !== state.term || anchor.checksum !== state.checksum) {
     throw damaged(
-      `${what} of term ${state.term} (checksum ${hex(state.checksum)}), but in the log entry ${anchor.index} ` +
-        `is of term ${anchor.term} (checksum ${hex(anchor.checksum)})`,
+      `${what} of term ${state.term} (checksum ${hex(state.checksum)}), but log entry ${anchor.index} ` + `has term ${anchor.term} (checksum ${hex(anchor.checksum)})`,
     )
   }
 }

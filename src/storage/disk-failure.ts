@@ -14,7 +14,7 @@ export function writeFailure(error: unknown, what: string): StopError {
   if (error instanceof StopError) return error
   const failure = failureOf(error)
   if (isFull(failure)) {
-    return new DiskFullError(`${what}: no space is left on the device. Free some space, then start again.`, {
+    return new DiskFullError(`${what}: no space left on device. Free up some space, then try again.`, {
       cause: error,
     })
   }
@@ -38,7 +38,7 @@ export function openFailure(error: unknown, location: string): StopError {
   const failure = failureOf(error)
   if (failure.code === 'LEVEL_LOCKED') {
     return new WrongDirectoryError(
-      `${location}: another process uses this directory. Stop that node first, or give this one a directory of its own.`,
+      `${location}: another process is using this directory. ` + 'Stop that node first, or give this one its own directory.',
       { cause: error },
     )
   }
@@ -50,9 +50,7 @@ export function openFailure(error: unknown, location: string): StopError {
 /** Makes a DamagedDataError that says what is damaged and where, and what to do about it. */
 export function damaged(whatAndWhere: string, cause?: unknown): DamagedDataError {
   return new DamagedDataError(
-    `${whatAndWhere}. The node does not serve damaged data. ` +
-      'Run `balsa recover --data DIR` to see what this means and what can be done; keep the directory for inspection ' +
-      'until then.',
+    `${whatAndWhere}. The node will not serve damaged data. ` + 'Run `balsa recover --data DIR` for a diagnosis and repair options; ' + 'keep the directory for inspection until then.',
     { cause },
   )
 }

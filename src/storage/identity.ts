@@ -199,19 +199,18 @@ function decodeIdentity(
     throw new WrongDirectoryError(otherFormat(disk.path, formatVersion))
   if (isObject(value) && value['unfinished'] === true) {
     throw new WrongDirectoryError(
-      `${disk.path} holds an unfinished restore. Delete the directory, and restore the backup again.`,
+      `${disk.path} contains an unfinished restore. Delete the directory and restore the backup again.`,
     )
   }
   const isFormer = isObject(value) && value['former'] !== undefined
   if (isFormer && !former) {
     throw new WrongDirectoryError(
-      `${disk.path} was being made into a new cluster, and that is not finished. ` +
-        '`balsa recover --data DIR --force-new-cluster --yes` finishes it.',
+      `${disk.path} was being turned into a new cluster, but that was interrupted. ` + 'Run `balsa recover --data DIR --force-new-cluster --yes` to finish it.',
     )
   }
   const identity = identityOf(isFormer ? value['former'] : value)
   if (identity === undefined) {
-    throw damaged(`The identity in ${disk.path} is broken (wrong checksum)`)
+    throw damaged(`The identity in ${disk.path} is corrupt (checksum mismatch)`)
   }
   return identity
 }
@@ -219,7 +218,7 @@ function decodeIdentity(
 function otherFormat(path: string, found: number): string {
   const way =
     found === DIRECTORY_WITH_PACKS
-      ? 'Start its node once with this version, which migrates it'
+      ? 'Start the node once with this version to migrate it'
       : `Use the version of Balsa that wrote it${found > FORMAT_VERSION ? ', or a newer one' : ''}`
   return `${path} has format version ${found}; this version of Balsa reads version ${FORMAT_VERSION}. ${way}.`
 }
@@ -227,17 +226,14 @@ function otherFormat(path: string, found: number): string {
 function assertExpected(path: string, found: Identity, expected: IdentityExpected): void {
   if (found.nodeId !== expected.nodeId) {
     throw new WrongDirectoryError(
-      `${path} belongs to node ${found.nodeId}, not to ${expected.nodeId}. ` +
-        'Start it with its own id, or give this node a directory of its own.',
+      `${path} belongs to node ${found.nodeId}, not to ${expected.nodeId}. ` + 'Start it with its original id, or give this node its own directory.',
     )
   }
   // A node that joined later does not depend on the founders in its settings.
   if (found.joined !== undefined || found.alone) return
   if (!Buffer.from(found.clusterId).equals(clusterIdOf(expected.clusterName, expected.members))) {
     throw new WrongDirectoryError(
-      `${path} belongs to cluster "${found.clusterName}" of ${found.members.join(', ')}, ` +
-        `not to "${expected.clusterName}" of ${sorted(expected.members).join(', ')}. ` +
-        'Start it with its original name and members, or give this node a directory of its own.',
+      `${path} belongs to cluster "${found.clusterName}" of ${found.members.join(', ')}, ` + `not to "${expected.clusterName}" of ${sorted(expected.members).join(', ')}. ` + 'Start it with its original name and members, or give this node its own directory.',
     )
   }
 }

@@ -59,7 +59,7 @@ export class MemoryLogStore implements LogStore {
 
   async append(writes: readonly Write[], held?: HeldChanges): Promise<void> {
     this.#assertOpen()
-    if (this.#appending) throw new BrokenInvariantError('One append at a time')
+    if (this.#appending) throw new BrokenInvariantError('Only one append may be in progress at a time')
     const { hardState, reset, entries } = mergeWrites(writes, this.#boundary.index, this.#lastIndex)
     const nothing = entries.length === 0 && hardState === undefined && reset === undefined
     if (nothing && this.#cutTarget === undefined && held === undefined) return
@@ -85,7 +85,7 @@ export class MemoryLogStore implements LogStore {
     maxBytes: number,
   ): Promise<{ previous: LogPosition; entries: LogEntry[] }> {
     this.#assertOpen()
-    if (from < 1) throw new BrokenInvariantError(`Entry ${from} is wanted, but the log begins after 0`)
+    if (from < 1) throw new BrokenInvariantError(`Entry ${from} was requested, but log indexes start at 1`)
     const last = Math.min(upTo, this.#lastIndex)
     if (from > last || from <= this.#boundary.index) return { previous: LOG_START, entries: [] }
     const wanted = this.#entries.slice(from - 1 - this.#boundary.index, last - this.#boundary.index)
@@ -142,7 +142,7 @@ export class MemoryLogStore implements LogStore {
   #reset({ boundary, keepSuffix, directory }: LogReset): void {
     if (boundary.index <= this.#boundary.index) {
       throw new BrokenInvariantError(
-        `The log begins after ${this.#boundary.index} and cannot be reset to ${boundary.index}`,
+        `The log starts after entry ${this.#boundary.index} and cannot be reset to ${boundary.index}`,
       )
     }
     if (!keepSuffix) this.#entries = []
@@ -165,7 +165,7 @@ export class MemoryLogStore implements LogStore {
   }
 
   #assertOpen(): void {
-    if (!this.#open) throw new BrokenInvariantError('The log is used before it is open')
+    if (!this.#open) throw new BrokenInvariantError('The log is not open')
   }
 }
 
@@ -224,7 +224,7 @@ export class MemoryStateStore implements StateStore {
   }
 
   #assertOpen(): void {
-    if (!this.#open) throw new BrokenInvariantError('The state store is used before it is open')
+    if (!this.#open) throw new BrokenInvariantError('The state store is not open')
   }
 }
 

@@ -29,10 +29,10 @@ export class PeersFile {
   /** Throws DamagedDataError if the file is missing or broken. */
   static async open(disk: Disk): Promise<PeersFile> {
     const bytes = await disk.readFile(PEERS_FILE)
-    if (bytes === undefined) throw damaged(`The file ${PEERS_FILE} in ${disk.path} is missing`)
+    if (bytes === undefined) throw damaged(`The ${PEERS_FILE} file in ${disk.path} is missing`)
     const value = decodeChecked(bytes)
     if (typeof value !== 'object' || value === null) {
-      throw damaged(`The file ${PEERS_FILE} in ${disk.path} is broken (wrong checksum)`)
+      throw damaged(`The ${PEERS_FILE} file in ${disk.path} is corrupt (checksum mismatch)`)
     }
     const incarnations = new Map<NodeId, number>()
     for (const [id, incarnation] of Object.entries(value)) incarnations.set(id, Number(incarnation))

@@ -72,7 +72,7 @@ export class StartsFile implements StartMemory {
     const bytes = await disk.readFile(FILE)
     const content = bytes === undefined ? NOTHING : decodeChecked(bytes)
     if (!isContent(content)) {
-      throw damaged(`The file ${FILE} in ${disk.path} is broken (wrong checksum)`)
+      throw damaged(`The ${FILE} file in ${disk.path} is corrupt (checksum mismatch)`)
     }
     return new StartsFile(disk, draw, content)
   }

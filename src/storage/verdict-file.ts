@@ -25,7 +25,7 @@ export async function readVerdict(disk: Disk): Promise<OlderCopyError | undefine
   const value = decodeChecked(bytes)
   if (typeof value !== 'object' || value === null) {
     return new OlderCopyError(
-      `${disk.path} must not be used any more: a peer said so. (The file ${VERDICT_FILE}, which has the details, is broken.)`,
+      `${disk.path} must no longer be used, according to a peer. ` + `(The ${VERDICT_FILE} file, which has the details, is corrupt.)`,
     )
   }
   if (!('finding' in value) || typeof value.finding !== 'string') return undefined

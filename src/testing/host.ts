@@ -67,7 +67,7 @@ async function serve(parent: MessagePort, { ids, directory, settings }: Plan): P
     const taken = Object.keys(settings).find((key) => key in place || key === 'join' || /tls/i.test(key))
     if (taken !== undefined)
       throw new ConfigurationError(
-        `a test cluster chooses its own members, directories and addresses, and has no TLS: leave out the setting ${taken}`,
+        `a test cluster manages its own members, directories and addresses, and has no TLS: remove the setting ${taken}`,
       )
     const { config } = resolveConfig({ flags: { ...DEFAULTS, ...settings, ...place }, env: {} })
     const logger = pino({ level: config.logLevel, base: { node: id } }, destination({ dest: 2, sync: true }))

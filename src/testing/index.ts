@@ -111,7 +111,7 @@ class Cluster implements TestCluster {
     const leader = await this.#settle()
     if (leader !== undefined) return leader
     const running = `${this.#running.size} of ${this.nodes.length} nodes running`
-    throw new UnavailableError(`there can be no leader with ${running}: restart a node first`)
+    throw new UnavailableError(`cannot elect a leader with ${running}: restart a node first`)
   }
 
   stop(): Promise<void> {
@@ -150,7 +150,7 @@ class Cluster implements TestCluster {
       await new Promise<void>((resolve) => clock.after(POLL_MS, resolve))
     }
     const advice = "start the cluster with settings: { logLevel: 'info' } to see why"
-    throw new TimeoutError(`the nodes have not agreed on a leader within ${PATIENCE_MS} ms: ${advice}`)
+    throw new TimeoutError(`the nodes did not agree on a leader within ${PATIENCE_MS} ms: ${advice}`)
   }
 
   #agreedLeader(statuses: readonly NodeStatus[]): TestNode | undefined {

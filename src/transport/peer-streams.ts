@@ -131,7 +131,7 @@ export class PeerStreams {
   /** Ends the stream to a node that is no member any more, or has another address. */
   part(id: NodeId): void {
     const known = this.options.peers.has(id)
-    const reason = known ? `${id} has another address now` : `${id} is no member of the cluster any more`
+    const reason = known ? `${id} has a new address` : `${id} is no longer a member of the cluster`
     this.#open.get(id)?.refuse({ reason, verdict: known ? 'none' : 'notMember' })
     this.#reported.delete(id)
   }
@@ -140,7 +140,7 @@ export class PeerStreams {
 
   /** The peer's Hello was valid. Resolves to a refusal, or to undefined to admit the peer. */
   admit(stream: PeerStream, peer: Peer): Promise<Refusal | undefined> {
-    this.#admitting.get(peer.id)?.fail(`${peer.id} connected again`)
+    this.#admitting.get(peer.id)?.fail(`${peer.id} reconnected`)
     this.#admitting.set(peer.id, stream)
     return this.options.handler.admit(peer)
   }
@@ -148,7 +148,7 @@ export class PeerStreams {
   /** Both sides have admitted each other. */
   opened(stream: PeerStream, peer: Peer): void {
     this.#forget(this.#admitting, stream)
-    this.#open.get(peer.id)?.fail(`${peer.id} connected again`)
+    this.#open.get(peer.id)?.fail(`${peer.id} reconnected`)
     this.#open.set(peer.id, stream)
     this.#reported.delete(peer.id)
     this.options.met(peer.id, stream.dialed ?? (peer.peerAddress || undefined))
@@ -208,7 +208,7 @@ export class PeerStreams {
         'dropped a message that is too large for a frame',
       )
     } else if (stream.unsent + frame.length > this.options.maxUnsentBytes) {
-      stream.fail(`${to} does not keep up: ${stream.unsent} bytes were waiting for it`)
+      stream.fail(`${to} is not keeping up: ${stream.unsent} bytes were queued for it`)
     } else {
       stream.write(frame)
     }
@@ -288,9 +288,9 @@ export class PeerStream implements IncomingListener {
     const isDialer = expected.role === 'dialer'
     if (isDialer) this.#id = expected.id
     this.#stream = open(this)
-    const name = isDialer ? `${expected.id} at ${expected.address}` : 'a node that connected'
+    const name = isDialer ? `${expected.id} at ${expected.address}` : 'a connecting node'
     this.#limit = clock.after(handshakeMs, () =>
-      this.fail(`${name} did not finish its Hello within ${handshakeMs} ms`),
+      this.fail(`${name} did not complete the handshake within ${handshakeMs} ms`),
     )
     if (isDialer) this.#stream.send(encodeHello(helloTo(self, expected.id, handler.greeting())))
   }
@@ -332,14 +332,14 @@ export class PeerStream implements IncomingListener {
     try {
       frame = decodePeerFrame(bytes, this.#id, this.#self.id)
     } catch (error) {
-      this.fail(`${this.#name()} sent an invalid frame of the peer protocol: ${(error as Error).message}`)
+      this.fail(`${this.#name()} sent an invalid peer protocol frame: ${(error as Error).message}`)
       return
     }
     const { hello } = frame
     if (hello !== undefined && hello.refusal !== '' && this.#id !== undefined) {
       this.#refusedBy(hello)
     } else if (this.#stage === 'greeting') {
-      if (hello === undefined) this.fail(`${this.#name()} did not begin with a Hello`)
+      if (hello === undefined) this.fail(`${this.#name()} did not start with a Hello`)
       else this.#greet(hello)
     } else if (this.#stage === 'confirming') {
       this.#open()
@@ -358,7 +358,7 @@ export class PeerStream implements IncomingListener {
 
   /** The other side or the network ended the stream. */
   closed(why: StreamStatus | undefined): void {
-    if (this.#expected.role === 'acceptor') this.#broken(why?.details ?? 'the stream has ended')
+    if (this.#expected.role === 'acceptor') this.#broken(why?.details ?? 'the stream ended')
     else {
       const name = `${this.#expected.id} at ${this.#expected.address}`
       this.#broken(why === undefined ? `${name} closed the stream` : `${name}: ${describe(why)}`)
@@ -386,7 +386,7 @@ export class PeerStream implements IncomingListener {
   }
 
   #name(): string {
-    return this.#id ?? 'a peer that has not said who it is'
+    return this.#id ?? 'an unidentified peer'
   }
 
   #greet(hello: Hello): void {
@@ -416,7 +416,7 @@ export class PeerStream implements IncomingListener {
   #admitted(refusal: Refusal | undefined): void {
     if (this.#stage !== 'admitting') return
     if (refusal !== undefined) {
-      const reason = `${this.#self.id} does not admit ${this.#peer!.id}: ${refusal.reason}`
+      const reason = `${this.#self.id} refused ${this.#peer!.id}: ${refusal.reason}`
       this.refuse({ ...refusal, reason })
     } else if (this.#expected.role === 'dialer') {
       this.#stream.send(EMPTY)
@@ -437,7 +437,7 @@ export class PeerStream implements IncomingListener {
     if (messages.length === 0 && logBatch === 0) return
     for (const message of messages) {
       if (message.from !== this.#id || message.to !== this.#self.id) {
-        this.fail(`${this.#name()} sent a message from ${message.from} to ${message.to} to ${this.#self.id}`)
+        this.fail(`${this.#name()} sent ${this.#self.id} a message addressed from ${message.from} to ${message.to}`)
         return
       }
     }

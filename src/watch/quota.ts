@@ -24,7 +24,7 @@ export class WatchQuota {
     if (total <= this.#max * OPEN_SHARE) return undefined
     const own = this.#byConnection.get(connection) ?? 0
     if ((own + weightOf(range) - 1) * FREE_PER_WATCH <= this.#max - total) return undefined
-    const counts = `this node has ${this.#total} of at most ${this.#max}, and this connection has ${own}`
+    const counts = `this node has ${this.#total} (limit ${this.#max}), and this connection has ${own}`
     return refusal('RESOURCE_EXHAUSTED', `too many watches: ${counts}`)
   }
 

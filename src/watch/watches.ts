@@ -88,7 +88,7 @@ export class Watches {
   #live: Pass<Watcher> | undefined
   /** The other passes, ordered by place. Those after the live one wait for it. */
   readonly #passes: Pass<Watcher>[] = []
-  readonly #tasks: Readonly<Record<'live' | 'catchUp' | 'move' | 'rights' | 'progress', Task>>
+  readonly #tasks: Readonly<Record<'live' | 'catchUp' | 'move' | 'access' | 'progress', Task>>
   /** The number of changes that the other passes may read before the one that is furthest behind goes on. */
   #credit = 0
   #otherSteps = 0
@@ -104,7 +104,7 @@ export class Watches {
       live: task(() => this.#tellLive()),
       catchUp: task(() => this.#catchUp()),
       move: task(() => this.#move()),
-      rights: task(() => this.#checkRights()),
+      access: task(() => this.#checkRights()),
       progress: task(() => this.#tellProgress()),
     }
   }
@@ -158,7 +158,7 @@ export class Watches {
     const { rights } = this.#parts.state.machine
     if (rights !== this.#rights) {
       this.#rights = rights
-      this.#tasks.rights.run()
+      this.#tasks.access.run()
     }
     if (this.#live !== undefined) this.#tasks.live.run()
     else if (this.#passes.length > 0) this.#wakePasses()
@@ -447,7 +447,7 @@ function lostChanges(next: number, { compactedRevision, lineage }: StateMachine)
   const isInherited = lineage.beyondGap(next) === next || lineage.beyondGap(next - 1) === next - 1
   if (!isCompacted && isInherited) return undefined
   const oldestRevision = lineage.beyondGap(isCompacted ? compactedRevision + 1 : next)
-  const compacted = `the changes of revision ${next} have been compacted away: a watch can begin at ${oldestRevision}`
+  const compacted = `revision ${next} has been compacted: the oldest revision that can be watched is ${oldestRevision}`
   const message = isInherited ? compacted : notInherited(next, oldestRevision)
   return { ...refusal('COMPACTED', message), oldestRevision }
 }

@@ -36,7 +36,7 @@ export class ChecksumError extends WireError {
   readonly index: number
 
   constructor(index: number) {
-    super(`the checksum of entry ${index} does not match its bytes and the entry before it`)
+    super(`the checksum of entry ${index} does not match its bytes and the previous entry`)
     this.index = index
   }
 }
@@ -187,7 +187,7 @@ function readEntry(reader: Reader, seed: number | undefined, previous: LogEntry 
   reader.expect(ENTRY_TAG, 'an entry')
   const size = reader.uint()
   const body = reader.position
-  if (size > reader.end - body) throw new WireError('the message ends within an entry')
+  if (size > reader.end - body) throw new WireError('truncated entry')
   reader.expect(0x08, 'an entry')
   const index = reader.uint()
   reader.expect(0x10, 'an entry')
@@ -196,7 +196,7 @@ function readEntry(reader: Reader, seed: number | undefined, previous: LogEntry 
   const kind = reader.uint()
   reader.expect(0x22, 'an entry')
   const length = reader.uint()
-  if (length > reader.end - reader.position) throw new WireError('the message ends within an entry')
+  if (length > reader.end - reader.position) throw new WireError('truncated entry')
   reader.position += length
   const covered = reader.position
   reader.expect(0x2d, 'an entry')
@@ -213,20 +213,19 @@ function readEntry(reader: Reader, seed: number | undefined, previous: LogEntry 
 
 function assertFollows(previous: LogEntry | undefined, index: number, term: number): void {
   if (previous === undefined) {
-    if (index === 0) throw new WireError('an entry has the index 0')
+    if (index === 0) throw new WireError('an entry has index 0')
     return
   }
   if (index !== previous.index + 1) throw new WireError(`entry ${index} follows entry ${previous.index}`)
   if (term < previous.term) {
-    throw new WireError(`entry ${index} is of term ${term}, the one before it of term ${previous.term}`)
+    throw new WireError(`entry ${index} has term ${term}, but the previous entry has term ${previous.term}`)
   }
 }
 
 function assertKnownKind(index: number, kind: number): asserts kind is EntryKind {
   if (kind > EntryKind.Mirroring) {
     throw new UnknownKindError(
-      `entry ${index} is of kind ${kind}, which this version does not know: ` +
-        'it was written by a newer version of Balsa, which is needed to read it',
+      `entry ${index} has unknown kind ${kind}: ` + 'it was written by a newer version of Balsa, which is needed to read it',
     )
   }
 }

@@ -136,7 +136,7 @@ function detailOf(encoded: EncodedDetail): ErrorDetail {
   const { message, notExecuted, leader, lasting, oldestRevision, reason: given } = encoded
   const code = CODES[encoded.code - 1]
   if (code === undefined) {
-    const words = `the server answered with error code ${encoded.code}, which this version does not know`
+    const words = `the server returned unknown error code ${encoded.code}`
     const text = message === '' ? words : `${words}: ${message}`
     return { code: 'UNAVAILABLE', message: text, notExecuted, leader }
   }

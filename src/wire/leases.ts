@@ -13,7 +13,7 @@ import { type Reader, varintSize, WireError, WireType, type Writer } from './pro
 
 /** The largest id of a lease. Clients choose ids, and those of etcd are positive numbers of 64 bits with a sign. */
 export const LARGEST_LEASE = 2n ** 63n - 1n
-const TOO_LARGE = 'the id of a lease is at most 2^63 - 1'
+const TOO_LARGE = 'a lease id must be at most 2^63 - 1'
 
 /** Renewals of leases with at least this TTL, in milliseconds, go through the log. */
 export const LONG_LEASE_MS = 5 * 60_000
@@ -55,7 +55,7 @@ export function readLease(reader: Reader): bigint {
   let high = 0
   let scale = 1
   for (let count = 0; count < 9; count++) {
-    if (reader.position >= reader.end) throw new WireError('the message ends within the id of a lease')
+    if (reader.position >= reader.end) throw new WireError('truncated lease id')
     const byte = reader.buffer[reader.position++]!
     if (count < 4) low += (byte & 0x7f) * 0x80 ** count
     else {

@@ -184,7 +184,7 @@ function readMessage(reader: Reader, sender: string, receiver: string): Message 
         reader.skip(tag)
     }
   }
-  if (body === undefined) throw new WireError('a message has no body that this version knows')
+  if (body === undefined) throw new WireError('a message has a missing or unknown body')
   return readBody({ from, to, term }, field, body)
 }
 
@@ -328,7 +328,7 @@ function readAppend({ from, to, term }: Envelope, body: Reader): AppendEntries {
   }
   const last = entries.at(-1)
   if (last !== undefined && last.term > term) {
-    throw new WireError(`entry ${last.index} is of term ${last.term}, but its leader is in term ${term}`)
+    throw new WireError(`entry ${last.index} has term ${last.term}, but its leader is in term ${term}`)
   }
   return {
     type: 'append',

@@ -226,7 +226,7 @@ const changes = leveledOneOf<MirroringChange>(
     stop: [7, stop, Identity],
     archived: [8, archived, Identity],
   },
-  { needed: 'an entry has no change of mirroring that this version knows' },
+  { needed: 'an entry has a missing or unknown mirroring change' },
 )
 
 /** The codec for a change. */

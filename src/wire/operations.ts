@@ -201,7 +201,7 @@ type Operand = {
   }
 }[ConditionSubject]
 
-const UNKNOWN_CONDITION = 'a condition compares something that this version does not know'
+const UNKNOWN_CONDITION = 'a condition has an unknown subject or comparison'
 
 const comparison = leveledEnum<Comparison>(
   { equal: First, notEqual: First, less: First, greater: First, missingOrNotEqual: EtcdRules },
@@ -333,7 +333,7 @@ const steps = leveledOneOf<Step | PutWithTtlStep>(
     transaction: [4, nestedStep, First],
     putWithTtl: [5, putWithTtlStep, EtcdRules],
   },
-  { once: 'a step', needed: 'a transaction has a step that this version does not know' },
+  { once: 'a step', needed: 'a transaction has an unknown step' },
 )
 
 const step = converted<Step | PutWithTtlStep, Step>(
@@ -427,7 +427,7 @@ export const OPERATION = leveledOneOf<Operation>(
     revokeLease: [11, leveled<RevokeLeaseOperation>(REVOKE_LEASE), First],
     rights: [12, leveled<RightsOperation>({ type: 'rights', ...RIGHTS_CHANGE }), Rights],
   },
-  { once: 'an operation', needed: 'a command has no operation that this version knows' },
+  { once: 'an operation', needed: 'a command has a missing or unknown operation' },
 )
 
 /** Returns the feature level that a cluster needs for an operation. Check the nesting of a transaction first. */

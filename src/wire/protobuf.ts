@@ -153,7 +153,7 @@ export class Writer {
 
   fixed32(field: number, value: number): void {
     this.varint((field << 3) | WireType.Fixed32)
-    if (!(value >= 0 && value <= 0xffff_ffff)) throw new WireError(`${value} is not a number of four bytes`)
+    if (!(value >= 0 && value <= 0xffff_ffff)) throw new WireError(`${value} is not an unsigned 32-bit integer`)
     this.reserve(4)
     this.#position = this.#buffer.writeUInt32LE(value, this.#position)
   }
@@ -290,14 +290,14 @@ export class Reader {
   }
 
   fixed32(): number {
-    if (this.end - this.position < 4) throw new WireError('the message ends within a fixed32')
+    if (this.end - this.position < 4) throw new WireError('truncated fixed32')
     const value = this.buffer.readUInt32LE(this.position)
     this.position += 4
     return value
   }
 
   fixed64(): bigint {
-    if (this.end - this.position < 8) throw new WireError('the message ends within a fixed64')
+    if (this.end - this.position < 8) throw new WireError('truncated fixed64')
     this.position += 8
     return this.buffer.readBigUInt64LE(this.position - 8)
   }
@@ -305,7 +305,7 @@ export class Reader {
   bytes(): Buffer {
     const length = this.uint()
     const start = this.position
-    if (length > this.end - start) throw new WireError('the message ends within a field')
+    if (length > this.end - start) throw new WireError('truncated field')
     if (length === 0) return NO_BYTES
     this.position = start + length
     return this.buffer.subarray(start, this.position)
@@ -322,7 +322,7 @@ export class Reader {
   string(likely = ''): string {
     const length = this.uint()
     const start = this.position
-    if (length > this.end - start) throw new WireError('the message ends within a string')
+    if (length > this.end - start) throw new WireError('truncated string')
     this.position = start + length
     const { buffer } = this
     let isLikely = length === likely.length
@@ -337,7 +337,7 @@ export class Reader {
   nested(): Reader {
     const length = this.uint()
     const start = this.position
-    if (length > this.end - start) throw new WireError('the message ends within a nested message')
+    if (length > this.end - start) throw new WireError('truncated nested message')
     this.position = start + length
     return new Reader(this.buffer, start, this.position)
   }
@@ -367,7 +367,7 @@ export class Reader {
     let value = 0
     let scale = 1
     for (let count = 0; count < 10; count++) {
-      if (this.position >= this.end) throw new WireError('the message ends within a number')
+      if (this.position >= this.end) throw new WireError('truncated number')
       const byte = buffer[this.position++]!
       value += (byte & 0x7f) * scale
       if (byte < 0x80) {
@@ -382,14 +382,14 @@ export class Reader {
   /** Skips a varint. It belongs to an unknown field, so it need not fit in 53 bits. */
   #skipVarint(): void {
     for (let count = 0; count < 10; count++) {
-      if (this.position >= this.end) throw new WireError('the message ends within a number')
+      if (this.position >= this.end) throw new WireError('truncated number')
       if (this.buffer[this.position++]! < 0x80) return
     }
     throw new WireError('a number is longer than ten bytes')
   }
 
   #advance(length: number): void {
-    if (this.end - this.position < length) throw new WireError('the message ends within a field')
+    if (this.end - this.position < length) throw new WireError('truncated field')
     this.position += length
   }
 }

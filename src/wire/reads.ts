@@ -64,7 +64,7 @@ export const MAX_REQUEST_ITEMS = 10_000
 
 /** The message for a request with more items than that. `items` names them. */
 export function tooManyItems(items: string): string {
-  return `a request has at most ${MAX_REQUEST_ITEMS} ${items}: split it`
+  return `a request can have at most ${MAX_REQUEST_ITEMS} ${items}: split it`
 }
 
 /** Throws a WireError if a request with `count` items may have no more. */
@@ -74,7 +74,7 @@ export function assertFew(count: number, items: string): void {
 
 /** The message for an answer of more than `maxBytes` bytes. */
 export function answerTooLarge(maxBytes: number): string {
-  return `the answer would have more than ${maxBytes} bytes: ask for fewer keys at a time`
+  return `the response would exceed ${maxBytes} bytes: request fewer keys at a time`
 }
 
 /** The message for a revision that does not exist yet. */
@@ -89,7 +89,7 @@ export function readRequestSize(keys: readonly Uint8Array[]): number {
 
 /** In the order of their numbers on the wire (enum Consistency of kv.proto). */
 const consistency = oneWordOf<Consistency>(['linearizable', 'stale', 'lease'], (number) => {
-  throw new WireError(`the request asks for the consistency ${number}, which this version does not know`)
+  throw new WireError(`unknown consistency level ${number}`)
 })
 
 /** Refuses a field that only later versions know. */
@@ -97,7 +97,7 @@ const readContext: FieldType<undefined> = mapped(
   bytes,
   () => NO_BYTES,
   ({ length }) => {
-    if (length > 0) throw new WireError('the request has a read context, which this version does not know')
+    if (length > 0) throw new WireError('this version does not support a read context')
     return undefined
   },
 )
@@ -130,7 +130,7 @@ export function assertOneKind<Read extends ReadRequest>(read: Read): Read {
   if (range === undefined && leases === undefined && rights === undefined) return read
   const others = [range, leases, rights].filter((each) => each !== undefined)
   if (keys.length > 0 || others.length > 1)
-    throw new WireError('a read has keys, a range, leases or rights, not several of them')
+    throw new WireError('a read can request only one of keys, a range, leases or rights')
   return read
 }
 

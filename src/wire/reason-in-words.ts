@@ -8,7 +8,7 @@ import type { ErrorCode, ErrorReason } from '../errors.ts'
  * these words stay in the messages for as long as one can upgrade from there. All others may change.
  */
 const WORDS: Readonly<
-  Partial<Record<ErrorCode, readonly (readonly [words: RegExp, reason: ErrorReason])[]>>
+  Partial<Record<ErrorCode, readonly (readonly [pattern: RegExp, reason: ErrorReason])[]>>
 > = Object.freeze({
   INVALID_ARGUMENT: [
     [/^revision \d+ is in the future/, 'FUTURE_REVISION'],

@@ -40,7 +40,7 @@ const snapshotFrame = union<SnapshotFrame>({
     progress: [4, progress, 'progress'],
   },
   once: 'a part',
-  needed: 'a frame holds nothing that this version knows',
+  needed: 'empty or unknown snapshot frame',
 })
 
 /** Encodes a frame of a snapshot stream. */

@@ -31,7 +31,7 @@ export interface TokenUser {
  */
 export function tokenFor(name: string, stored: Uint8Array, expiresAtMs: number, isRenewed = false): string {
   // Everybody knows the key that is derived from nothing.
-  if (stored.length === 0) throw new RangeError('a user without a password has no tokens')
+  if (stored.length === 0) throw new RangeError('cannot issue a token for a user without a password')
   const end = `${Math.floor(expiresAtMs / 1000)}${isRenewed ? '+' : ''}`
   const signed = `${Buffer.from(name).toString('base64url')}.${end}`
   return `${signed}.${signature(signed, stored).toString('base64url')}`

@@ -57,7 +57,7 @@ const stepResult: MessageType<StepResult> = union<StepResult>(() => ({
     range: [3, rangeResult],
     transaction: [4, nestedResult],
   },
-  needed: 'a transaction has a result that this version does not know',
+  needed: 'a transaction has an unknown result type',
 }))
 
 const nestedResult = message<ResultOf<'transaction'>>({
@@ -133,7 +133,7 @@ function isPlain(steps: readonly Step[]): boolean {
 class Fault extends Error {}
 
 function changedTwice(key: string): Fault {
-  return new Fault(`the key ${JSON.stringify(key)} is changed twice: one transaction changes a key once`)
+  return new Fault(`the key ${JSON.stringify(key)} is changed twice: a transaction can change each key only once`)
 }
 
 /** Of a transaction either `then` or `otherwise` is done, so only within each of them a key may be there once. */
@@ -148,7 +148,7 @@ function together(steps: readonly Step[]): Writes {
   const deletes: [KeyRange, Step][] = []
   for (const step of steps) {
     if (step.type === 'range') {
-      if (step.changes) throw new Fault('a transaction reads entries, not changes')
+      if (step.changes) throw new Fault('a transaction cannot read the history of a key')
       continue
     }
     if (step.type === 'delete') {

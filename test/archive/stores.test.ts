@@ -70,7 +70,7 @@ describe('a folder as an object store', () => {
     utimesSync(join(unfinished, 'old'), 1, 1)
     await store.put('a/c', [])
     assert.deepEqual(readdirSync(unfinished), ['growing'])
-    await refused(store.put('a/b/c', []), 'INVALID_ARGUMENT', /A file is in the way/)
+    await refused(store.put('a/b/c', []), 'INVALID_ARGUMENT', /Part of the path is a file/)
   })
 })
 
@@ -104,12 +104,12 @@ describe('S3 as an object store', () => {
   })
 
   it('gives up on a silent server, and when it is told to', async (t) => {
-    await refused((await storeAt(t, () => {}, { silenceMs: 5 })).list(''), 'UNAVAILABLE', /silent for 5 ms/)
+    await refused((await storeAt(t, () => {}, { silenceMs: 5 })).list(''), 'UNAVAILABLE', /no activity for 5 ms/)
     const stop = new AbortController()
     await refused(
       (await storeAt(t, () => stop.abort(), { signal: stop.signal })).list(''),
       'ABORTED',
-      /cancelled/,
+      /canceled/,
     )
   })
 
@@ -135,7 +135,7 @@ describe('S3 as an object store', () => {
         /credentials/,
       ],
       [400, '<Error><Region>eu-west-1</Region></Error>', 'INVALID_ARGUMENT', /AWS_REGION to eu-west-1/],
-      [200, '<html>Welcome', 'INVALID_ARGUMENT', /does not answer as S3 does/],
+      [200, '<html>Welcome', 'INVALID_ARGUMENT', /did not return a valid S3 response/],
     ] as const) {
       const store = await storeAt(t, (_, response) => response.writeHead(status).end(body))
       await refused(store.list(''), code, advice)

@@ -130,7 +130,7 @@ describe('the objects of an archive', () => {
       { first: 3, last: 7 },
       { first: 11, last: 13 },
     ])
-    await assert.rejects(assertReads(archive, 3, 12), /lacks the changes after revision 7/)
+    await assert.rejects(assertReads(archive, 3, 12), /is missing the changes after revision 7/)
   })
 
   it('can be merged under a reader', async () => {

@@ -102,10 +102,10 @@ describe('the archive of one node', () => {
 
   it('does not start at a target that cannot be used', async () => {
     target.become('away')
-    assert.match(await run('archive', 'start', target.path), /^2 .*nothing was changed.*A file is in the way/)
-    assert.match(await run('archive', 'start', join(data, 'copy')), /^2 .*in the data directory/)
-    assert.match(await run('archive', 'start', ''), /^2 .*the target is empty/)
-    assert.match(await run('archive', 'status'), /^3 No archive is on/)
+    assert.match(await run('archive', 'start', target.path), /^2 .*nothing was changed.*Part of the path is a file/)
+    assert.match(await run('archive', 'start', join(data, 'copy')), /^2 .*inside the data directory/)
+    assert.match(await run('archive', 'start', ''), /^2 .*the target must not be empty/)
+    assert.match(await run('archive', 'status'), /^3 Archiving is off/)
     target.become('first')
   })
 
@@ -130,7 +130,7 @@ describe('the archive of one node', () => {
     await client.delete('leased')
     await stop()
     await start()
-    await statusWhen(client, ({ error }) => error.includes('cannot be used'))
+    await statusWhen(client, ({ error }) => error.includes('Cannot use the directory'))
     assert.match(await run('archive', 'status'), /^3 .*cannot be written, and is .* behind/)
     assert.match(await run('status'), /^0 .*cannot be written/)
     assert.match(
@@ -156,7 +156,7 @@ describe('the archive of one node', () => {
   })
 
   it('keeps the cluster from becoming a standby, whose changes would not fit its base', async () => {
-    assert.match(await run('follow', node.clientAddress), /^2 .*must follow before it archives/)
+    assert.match(await run('follow', node.clientAddress), /^2 .*must start following before it archives/)
   })
 
   it('has the changes before a client compacts them, and refuses that while the target is away', async () => {
@@ -189,7 +189,7 @@ describe('the archive of one node', () => {
     const hanging = inTurn(target.path, () => new Promise<void>((resolve) => (release = resolve)))
     await put('hung')
     try {
-      await until('the log to tell', () => log.some((line) => line.includes('the archive stays behind')))
+      await until('the log to tell', () => log.some((line) => line.includes('archiving is falling behind')))
       assert.match(await run('archive', 'status'), /^3 .* behind/)
     } finally {
       release()
@@ -251,7 +251,7 @@ describe('the archive of one node', () => {
     assert.equal(records.at(-1)!.user, 'root')
     assert.match(await as('web', 'archive', 'stop'), /^[1-9].*role root/)
     assert.match(await as('root', 'archive', 'stop'), new RegExp(`^0 Stopped.*ends at revision ${from + 1}`))
-    assert.match(await run('archive', 'status'), /^3 No archive is on/)
+    assert.match(await run('archive', 'status'), /^3 Archiving is off/)
   })
 })
 

@@ -57,7 +57,7 @@ describe('the plot', () => {
     const svg = throughputPlot([...RUNS, ...more, ...gets])
     assert.equal(svg.match(/<path /g)!.length, 6)
     assert.equal(svg.match(/<circle /g)!.length, 12)
-    for (const text of ['puts a second', 'gets a second', 'etcd, unary', 'balsa, library'])
+    for (const text of ['puts per second', 'gets per second', 'etcd, unary', 'balsa, library'])
       assert.ok(svg.includes(`>${text}</text>`), text)
   })
 })

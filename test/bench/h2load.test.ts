@@ -48,7 +48,7 @@ describe('what h2load prints', () => {
   })
 
   it('is refused where it is something else', () => {
-    assert.throws(() => parseSummary('h2load: could not connect'), /did not report as expected/)
+    assert.throws(() => parseSummary('h2load: could not connect'), /unexpected output from h2load/)
   })
 })
 

@@ -21,7 +21,7 @@ describe('the frame of the console', { skip: NO_BROWSER }, () => {
   it('works by keyboard, and remembers the theme', async () => {
     await using tab = await openConsole(browser, node.clientAddress, 'nowhere')
     const { page } = tab
-    await page.getByRole('heading', { name: 'There is no such page' }).waitFor()
+    await page.getByRole('heading', { name: 'Page not found' }).waitFor()
     await page.keyboard.press('?')
     await page.getByRole('dialog').waitFor()
     await assertAccessible(page)
@@ -63,7 +63,7 @@ describe('the frame of the console', { skip: NO_BROWSER }, () => {
     await page.getByLabel('User').fill('root')
     await page.getByLabel('Password').fill('a guess')
     await page.keyboard.press('Enter')
-    await page.getByRole('alert').getByText('the user or the password is wrong').waitFor()
+    await page.getByRole('alert').getByText('invalid user name or password').waitFor()
     await assertAccessible(page)
     await page.getByLabel('Password').fill('a long secret')
     await page.keyboard.press('Enter')
@@ -76,7 +76,7 @@ describe('the frame of the console', { skip: NO_BROWSER }, () => {
     await using client = new BalsaClient({ endpoints: [plain.clientAddress] })
     await requireLogin(client)
     await using tab = await openConsole(browser, plain.clientAddress.replace('127.0.0.1', 'node.test'))
-    await tab.page.getByRole('heading', { name: 'Logging in needs TLS' }).waitFor()
+    await tab.page.getByRole('heading', { name: 'Logging in requires TLS' }).waitFor()
     assert.equal(await tab.page.getByLabel('Password').count(), 0)
   })
 })

@@ -24,11 +24,11 @@ describe('the page Cluster', { skip: NO_BROWSER }, () => {
     const leader = await cluster.leader()
     await using tab = await openConsole(browser, cluster.othersThan(leader.id)[0]!.clientAddress, 'cluster')
     const { page } = tab
-    await page.getByText('3 of 3 nodes answer').waitFor()
+    await page.getByText('3 of 3 nodes reachable').waitFor()
 
     await leader.kill()
     await shows(page, leader.id, 'unreachable')
-    await page.getByText(new RegExp(`^(?!${leader.id})n\\d leads in term \\d+; 2 of 3`)).waitFor()
+    await page.getByText(new RegExp(`^(?!${leader.id})n\\d is the leader in term \\d+; 2 of 3`)).waitFor()
     const client = cluster.client()
     await Promise.all(Array.from({ length: 50 }, (_, i) => client.put(`key${i}`, 'value')))
     // The new leader has never heard from the old one.
@@ -39,7 +39,7 @@ describe('the page Cluster', { skip: NO_BROWSER }, () => {
         .count(),
       0,
     )
-    await page.getByRole('img', { name: /^Writes a second: at most [1-9]/ }).hover()
+    await page.getByRole('img', { name: /^Writes per second: peak [1-9]/ }).hover()
     await page.getByText(/^at \d+:/).waitFor()
     await assertAccessible(page)
 
@@ -54,7 +54,7 @@ describe('the page Cluster', { skip: NO_BROWSER }, () => {
     const { page } = tab
     await shows(page, 'n2', 'serving')
     await cluster.node('n1').kill()
-    await page.getByText('n1, which serves this page, does not answer').waitFor()
+    await page.getByText('n1, which serves this page, is not responding').waitFor()
     assert.equal(await page.evaluate('document.documentElement.scrollWidth'), 320)
     await assertAccessible(page)
     await page.getByRole('link', { name: 'n2' }).click()

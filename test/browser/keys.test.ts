@@ -58,13 +58,13 @@ describe('the page Keys', { skip: NO_BROWSER }, () => {
     await see(page, '110,000 keys')
     await press(page, 'Delete all…')
     await press(page, 'Delete 110,000 keys')
-    await see(page, 'There are no keys here.')
+    await see(page, 'No keys here.')
   })
 
   it('shows changes as they come, and both versions in a conflict', async () => {
     await using tab = await open('key=motto')
     const { page } = tab
-    await see(page, 'There is no such key')
+    await see(page, 'Key not found')
     await client.put('motto', 'first\r\n', { ttlMs: 7200_000 })
     await see(page, /1h \d+m left/)
     await press(page, 'Edit')

@@ -49,7 +49,7 @@ describe('the page Raft', { skip: NO_BROWSER }, () => {
     await page
       .getByRole('cell', { name: new RegExp(`^(${a} votes for ${b}|${b} votes for ${a})$`) })
       .waitFor()
-    await page.getByRole('button', { name: 'Pause the picture' }).click()
+    await page.getByRole('button', { name: 'Pause updates' }).click()
     await page.getByRole('slider').press('Home')
     await page.locator('tr[aria-current]:first-child').waitFor()
     await assertAccessible(page)
@@ -58,7 +58,7 @@ describe('the page Raft', { skip: NO_BROWSER }, () => {
     await settled()
     await run('put', 'secret', 'secret')
     await page
-      .getByRole('img', { name: /^put of term \d+, committed/ })
+      .getByRole('img', { name: /^put in term \d+, committed/ })
       .nth(2)
       .waitFor()
     assert.doesNotMatch(JSON.stringify(await callConsole(at(a), 'raft', {})), /secret/)

@@ -84,7 +84,7 @@ describe('the processes of a cluster as a target', () => {
     for (const answer of [other, silent, () => status('n2')]) {
       await assert.rejects(
         LocalTarget.open(dir, answer),
-        (error) => error instanceof FaultsError && /does not answer as n\d/.test(error.message),
+        (error) => error instanceof FaultsError && /does not respond as n\d/.test(error.message),
       )
     }
   })

@@ -104,7 +104,7 @@ describe('balsa chaos on processes of this machine', () => {
     const page = await readFile(report, 'utf8')
     for (const words of ['<svg', 'kill, pause and cut', 'class="verdict ok"', 'paused'])
       assert.ok(page.includes(words))
-    assert.match(said, /is started again \(pid \d+\), as requested/)
+    assert.match(said, /Restarted \S+ on request \(pid \d+\)/)
   })
 
   it('exits with 1 where something that a scenario expects is not so', async () => {
@@ -125,8 +125,8 @@ describe('balsa chaos on processes of this machine', () => {
     const none = join(dir, 'none')
     const wrong: readonly [words: RegExp, ...args: string[]][] = [
       [/does not support "disk", only kill/, '--faults', 'disk'],
-      [/There is no fault "fire"/, '--faults', 'fire'],
-      [/whole number from 1 to 64/, '--clients', '0'],
+      [/Unknown fault "fire"/, '--faults', 'fire'],
+      [/an integer from 1 to 64/, '--clients', '0'],
       [/none cannot be read: no such file or directory/, '--scenario', none],
       [/no such file or directory/, '--report', join(none, 'report.html')],
       [/there is no cluster in/, '--dir', none],

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { loggedTerms } from '../../src/tools/chaos/run.ts'
 
 const line = (time: number, role: string, term: number) =>
-  JSON.stringify({ level: 30, time, node: 'n1', role, term, leader: null, msg: 'this node leads' })
+  JSON.stringify({ level: 30, time, node: 'n1', role, term, leader: null, msg: 'this node is the leader' })
 
 describe('the terms that a node led by its log', () => {
   it('are those of its lines as a leader', () => {

@@ -95,24 +95,24 @@ describe('a scenario file', () => {
   })
 
   const wrong: readonly [words: RegExp, step: unknown][] = [
-    [/a step is an object/, 'kill'],
-    [/one of "wait", "do" and "expect"/, { kill: 'n1' }],
-    [/one of "wait", "do" and "expect"/, { do: 'heal', wait: '1s' }],
-    [/there is no "do": "explode"/, { do: 'explode' }],
+    [/a step must be an object/, 'kill'],
+    [/one of "wait", "do" or "expect"/, { kill: 'n1' }],
+    [/one of "wait", "do" or "expect"/, { do: 'heal', wait: '1s' }],
+    [/unknown step "do": "explode"/, { do: 'explode' }],
     [/"node" is missing/, { do: 'kill' }],
-    [/it has no "nod"/, { do: 'kill', nod: 'n1', node: 'n1' }],
-    [/"node" must be a text/, { do: 'kill', node: 1 }],
-    [/"wait" must be a time such as/, { wait: 5 }],
-    [/"within" must be a time such as/, { expect: 'service', within: 'soon' }],
+    [/unknown field "nod"/, { do: 'kill', nod: 'n1', node: 'n1' }],
+    [/"node" must be a non-empty string/, { do: 'kill', node: 1 }],
+    [/"wait" must be a duration such as/, { wait: 5 }],
+    [/"within" must be a duration such as/, { expect: 'service', within: 'soon' }],
     [/"lossRate" must be a number/, { do: 'slow', node: 'n1', delayMs: 1, lossRate: 1 }],
     [/"mbitPerSecond" must be/, { do: 'slow', node: 'n1', delayMs: 1, lossRate: 0, mbitPerSecond: 0 }],
     [/"direction" must be/, { do: 'isolate', node: 'n1', direction: 'up' }],
     [/"role" must be/, { expect: 'role', node: 'n1', role: 'king', within: '1s' }],
-    [/no earlier step remembers "x"/, { expect: 'leader', within: '1s', termOf: 'x' }],
-    [/"leader" already has a meaning/, { do: 'kill', node: 'n1', as: 'leader' }],
+    [/no earlier step defines "x"/, { expect: 'leader', within: '1s', termOf: 'x' }],
+    [/"leader" is reserved/, { do: 'kill', node: 'n1', as: 'leader' }],
   ]
   for (const [words, step] of wrong) {
-    it(`is refused with the place: ${JSON.stringify(step)}`, () => {
+    it(`is rejected with the error location: ${JSON.stringify(step)}`, () => {
       assert.throws(
         () => of({ wait: '1s' }, step),
         (error: Error) =>
@@ -122,7 +122,7 @@ describe('a scenario file', () => {
   }
 
   it('is refused where it is none', () => {
-    assert.throws(() => parseScenario('kill: n1'), /not JSON/)
+    assert.throws(() => parseScenario('kill: n1'), /invalid JSON/)
     assert.throws(() => parseScenario('null'), /"name"/)
     assert.throws(() => parseScenario('{"name": "x", "steps": []}'), /"steps"/)
   })

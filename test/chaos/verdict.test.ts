@@ -82,7 +82,7 @@ describe('the verdict', () => {
   it('catches two leaders in one term', () => {
     const leaders = new Map([[2, new Set(['n3', 'n1'])]])
     const { problems } = judge({ ...GOOD, leaders })
-    assert.deepEqual(problems, [{ kind: 'two-leaders', text: 'term 2 had the leaders n1 and n3' }])
+    assert.deepEqual(problems, [{ kind: 'two-leaders', text: 'term 2 had multiple leaders: n1 and n3' }])
   })
 
   it('catches replicas that differ after the same entry, and no others', () => {

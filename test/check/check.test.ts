@@ -81,9 +81,9 @@ describe('check', () => {
     assert.equal(history.length, 83)
     assert.match(
       explanation,
-      /^Whatever the key held before, one order goes as far as any: write 2 \(client 1\)/,
+      /^Regardless of the key's earlier value, the longest legal order is: write 2 \(client 1\)/,
     )
-    assert.match(explanation, /then the key holds 2\. But read → 1 \(client 2\) has no place/)
+    assert.match(explanation, /after which the key holds 2\. But read → 1 \(client 2\) cannot be linearized/)
   })
 
   it('shows the read of what was never written alone', () => {
@@ -93,7 +93,7 @@ describe('check', () => {
       registerModel,
     ).violations
     assert.deepEqual(violation!.window.operations, [never])
-    assert.match(violation!.explanation, /Nothing that the other operations did makes it legal/)
+    assert.match(violation!.explanation, /No other operation can account for its result/)
   })
 
   it('finds a window where the whole search is too hard', () => {

@@ -129,30 +129,30 @@ describe('a recorded history', () => {
 
 describe('a history that cannot be', () => {
   const lines: readonly (readonly [RegExp, string])[] = [
-    [/^line 2: it is not JSON/, '{"process":1,"type":"invoke","op":"get","key":"x"}\nnonsense'],
-    [/^line 1: it is not a JSON object/, '7'],
+    [/^line 2: invalid JSON/, '{"process":1,"type":"invoke","op":"get","key":"x"}\nnonsense'],
+    [/^line 1: expected a JSON object/, '7'],
     [/^line 1: "type" must be/, '{"process":1,"type":"done"}'],
     [/^line 1: "process" must be/, '{"type":"ok"}'],
   ]
   for (const [message, text] of lines) {
-    it(`is refused: ${message.source}`, () =>
+    it(`is rejected: ${message.source}`, () =>
       assert.throws(() => parseHistory(text), { name: 'HistoryError', message }))
   }
 
   const asked = { process: 1, type: 'invoke', op: 'get', key: 'x' } as const
   const ok = { process: 1, type: 'ok' } as const
   const events: readonly (readonly [RegExp, readonly HistoryEvent[]])[] = [
-    [/^event 1: process 1 ends an operation that it has not begun/, [ok]],
-    [/^event 2: process 1 begins an operation before/, [asked, asked]],
-    [/^event 2: the answer to a get needs "entry"/, [asked, ok]],
-    [/^event 1: "op" is "gt"/, [{ ...asked, op: 'gt' }]],
-    [/^event 1: a put needs "value"/, [{ ...asked, op: 'put' }]],
-    [/^event 2: the answer to a cas needs "succeeded"/, [{ ...asked, op: 'cas', expected: 1, value: 2 }, ok]],
+    [/^event 1: process 1 completes an operation that it never invoked/, [ok]],
+    [/^event 2: process 1 invokes an operation before/, [asked, asked]],
+    [/^event 2: a get response requires "entry"/, [asked, ok]],
+    [/^event 1: unknown "op" "gt"/, [{ ...asked, op: 'gt' }]],
+    [/^event 1: a put requires "value"/, [{ ...asked, op: 'put' }]],
+    [/^event 2: a cas response requires "succeeded"/, [{ ...asked, op: 'cas', expected: 1, value: 2 }, ok]],
     [/^event 1: "expected" must be/, [{ ...asked, op: 'cas', expected: { valu: 1 }, value: '2' }]],
     [/^event 1: "key" must be a string/, [{ ...asked, key: 7 as unknown as string }]],
   ]
   for (const [message, history] of events) {
-    it(`is refused: ${message.source}`, () =>
+    it(`is rejected: ${message.source}`, () =>
       assert.throws(() => toOperations(history), { name: 'HistoryError', message }))
   }
 })

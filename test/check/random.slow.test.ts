@@ -33,7 +33,7 @@ interface Case<State, Input, Output> {
 }
 
 function testModel<State, Input, Output>({ model, workload }: Case<State, Input, Output>): void {
-  describe(`random histories of the model ${model.name}`, () => {
+  describe(`random histories for model ${model.name}`, () => {
     it('that really happened are linearizable', () => {
       for (let seed = 1; seed <= 60; seed++) {
         const history = really(workload, new Chance(seed), 150, 5)

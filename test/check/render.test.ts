@@ -32,7 +32,7 @@ describe('a result as text', () => {
         '     2  ┌ write "<2>" #1',
         '     3  └',
         '     4                      ┌ read → "<1>" ✗',
-        '     5                      └ no order is left',
+        '     5                      └ no legal order',
       ],
     )
   })
@@ -63,7 +63,7 @@ describe('a result as a page', () => {
     assert.equal(around!.match(/class="bar /g)!.length, 3)
     assert.equal(window!.match(/class="point"/g)!.length, 1)
     assert.match(window!, /class="bar read blocked"/)
-    assert.match(window!, /no order is left/)
+    assert.match(window!, /no legal order/)
   })
 
   it('says in its title what was found', () => {

@@ -30,10 +30,10 @@ describe('the advice for somebody who is kept out', () => {
     })
     const at = node.clientAddress
     const stranger = ['--tls-cert', join(other, 'client-ann.crt'), '--tls-key', join(other, 'client-ann.key')]
-    assert.match(await adviceOf(at, 'get', 'k'), /^Write https:/)
-    assert.match(await adviceOf(`https://${at}`, 'health'), /^Give the authority.*--tls-ca/)
-    assert.match(await adviceOf(at, 'get', 'k', '--tls-ca', tlsCa), /^Show yours with --tls-cert/)
-    assert.match(await adviceOf(at, 'get', 'k', '--tls-ca', tlsCa, ...stranger), /^--tls-cert needs/)
+    assert.match(await adviceOf(at, 'get', 'k'), /^Use https:/)
+    assert.match(await adviceOf(`https://${at}`, 'health'), /^Specify the CA.*--tls-ca/)
+    assert.match(await adviceOf(at, 'get', 'k', '--tls-ca', tlsCa), /^Provide a client certificate with --tls-cert/)
+    assert.match(await adviceOf(at, 'get', 'k', '--tls-ca', tlsCa, ...stranger), /^--tls-cert must be/)
   })
 
   it('tells a missing user from a wrong password, a wrong token and needless TLS', async () => {
@@ -41,10 +41,10 @@ describe('the advice for somebody who is kept out', () => {
     const at = node.clientAddress
     for (const line of ['user add root pw', 'user grant root root', 'auth enable'])
       assert.equal((await balsa('--endpoints', at, '--timeout', '1m', ...line.split(' '))).exitCode, 0)
-    assert.match(await adviceOf(at, 'get', 'k'), /^Say it with BALSA_USER/)
-    assert.match(await adviceOf(at, 'get', 'k', '--user', 'root:no'), /^Correct --user/)
-    assert.match(await adviceOf(at, 'get', 'k', '--token', 'a.1.b'), /^Get one with `balsa user token/)
-    assert.match(await adviceOf(`https://${at}`, 'health'), /^Leave out https:/)
+    assert.match(await adviceOf(at, 'get', 'k'), /^Set BALSA_USER/)
+    assert.match(await adviceOf(at, 'get', 'k', '--user', 'root:no'), /^Check --user/)
+    assert.match(await adviceOf(at, 'get', 'k', '--token', 'a.1.b'), /^Get a new token with `balsa user token/)
+    assert.match(await adviceOf(`https://${at}`, 'health'), /^Remove https:/)
   })
 
   it('is not misled by a key', () => {

@@ -186,14 +186,14 @@ describe('a restore from an archive', () => {
       location,
       ['--at', at(9)],
       'INVALID_ARGUMENT',
-      /does not know whether revisions 9 to 9/,
+      /Cannot determine whether revisions 9 to 9/,
     )
     await assertRefused(location, ['--revision', '11'], 'INVALID_ARGUMENT', /after the end/)
     await assertRefused(location, ['--at', '2999-01-01'], 'INVALID_ARGUMENT', /in the future/)
-    await assertRefused(location, ['--first-revision', '9'], 'INVALID_ARGUMENT', /cannot begin at revision 9/)
+    await assertRefused(location, ['--first-revision', '9'], 'INVALID_ARGUMENT', /cannot start at revision 9/)
     const { exitCode, text } = await balsa('archive', 'verify', location)
     assert.equal(exitCode, 1)
-    assert.match(text, /lacks revisions 6 to 7/)
+    assert.match(text, /is missing revisions 6 to 7/)
   })
 
   it('names damage, and gets around a damaged base', async () => {

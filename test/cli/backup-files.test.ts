@@ -59,7 +59,7 @@ async function sender(nodeId: string): Promise<{ world: FakeWorld; send: () => v
 async function isWhole(file: string, nodeId: string): Promise<void> {
   const world = fakeWorld()
   assert.equal(await world.run('backup', 'verify', file), 0, world.stderr.text)
-  assert.match(world.stdout.text, new RegExp(`made by ${nodeId} on`))
+  assert.match(world.stdout.text, new RegExp(`created by ${nodeId} on`))
 }
 
 describe('the file of a backup', () => {
@@ -115,7 +115,7 @@ describe('the file of a backup', () => {
     await until('the files', async () => !existsSync(old) && (await readdir(dir)).length === 4)
     world.signals.emit('SIGINT')
     assert.equal(await run, 130)
-    assert.match(world.stderr.text, /ended by SIGINT/)
+    assert.match(world.stderr.text, /interrupted by SIGINT/)
     assert.deepEqual(
       (await readdir(dir)).sort(),
       [fresh, ...others].map((path) => path.slice(dir.length + 1)).sort(),
@@ -154,7 +154,7 @@ describe('the file of a backup', () => {
   it('is not asked for where there is a directory', async () => {
     const world = fakeWorld()
     assert.equal(await world.run('backup', dir, '--force'), 2)
-    assert.match(world.stderr.text, /is a directory: name a file in it/)
+    assert.match(world.stderr.text, /is a directory: specify a file name/)
   })
 })
 
@@ -258,7 +258,7 @@ describe('asking nodes for a backup', () => {
     const accepted = new Promise<void>((resolve) => (accept = resolve))
     const opening = openBackup([nowhere!, node!, nowhere!], {
       clock,
-      taken: (endpoint) => void (taken.push(endpoint), accept()),
+      onAccepted: (endpoint) => void (taken.push(endpoint), accept()),
     })
     await clock.advance(400)
     await first
@@ -274,7 +274,7 @@ describe('asking nodes for a backup', () => {
   it('ends at the time-out where all are silent', async () => {
     const clock = new ManualClock()
     const failed = assert.rejects(openBackup([nowhere!, nowhere!], { clock, timeoutMs: 2000 }), (error) => {
-      return error instanceof UnavailableError && /has sent nothing for 2 s/.test(error.message)
+      return error instanceof UnavailableError && /no data received for 2 s/.test(error.message)
     })
     await clock.advance(2200)
     await failed

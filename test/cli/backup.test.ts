@@ -149,14 +149,14 @@ describe('a backup of a running cluster', () => {
     assert.equal(await readFile(file, 'utf8'), 'precious')
     const replaced = await balsa('backup', file, '--force', ...at)
     assert.equal(replaced.exitCode, 0, replaced.errors)
-    assert.match(replaced.text, /^Backed up cluster "old" at revision 2: 1 key, 1 session, made by n1 on /)
+    assert.match(replaced.text, /^Backed up cluster "old" at revision 2: 1 key, 1 session, created by n1 on /)
     const streamed = await balsa('backup', '-', ...at)
     assert.equal(streamed.exitCode, 0)
     await writeFile(join(dir, 'streamed'), streamed.bytes)
     for (const name of ['backup', 'streamed']) {
       const verified = await balsa('backup', 'verify', join(dir, name))
       assert.equal(verified.exitCode, 0, verified.errors)
-      assert.match(verified.text, /is whole: cluster "old" at revision 2: 1 key/)
+      assert.match(verified.text, /is intact: cluster "old" at revision 2: 1 key/)
     }
     assert.deepEqual((await readdir(dir)).sort(), ['backup', 'old', 'streamed'])
   })
@@ -182,7 +182,7 @@ describe('a backup of a running cluster', () => {
     try {
       const [dead] = (await peersOf(1)).split('=').slice(1)
       const opening = openBackup([alone.clientAddress, dead!], {
-        taken: (endpoint) => taken.push(endpoint),
+        onAccepted: (endpoint) => taken.push(endpoint),
       })
       await assert.rejects(
         opening,
@@ -264,7 +264,7 @@ describe('a restored cluster', () => {
     assert.equal(done.exitCode, 0, done.errors)
     assert.match(
       done.text,
-      /as the new cluster "fresh", which continues at revision \d{16}\. Start it:\n {2}npx balsa cluster start --dir /,
+      /as the new cluster "fresh", which continues at revision \d{16}\. To start it:\n {2}npx balsa cluster start --dir /,
     )
     const nodes = clusterFile(join(dir, 'new'))
     assert.deepEqual(

@@ -97,7 +97,7 @@ describe('balsa certs', () => {
       names.map((name) => certs.read(name)),
       before,
     )
-    assert.match(await certs.refusal('new-node', 'n4=db4'), /n4\.crt exists, and is not for db4\. Delete it/)
+    assert.match(await certs.refusal('new-node', 'n4=db4'), /n4\.crt already exists, but is not valid for db4\. Delete it/)
   })
 
   it('renews those that end soon, with the same key and names', async () => {
@@ -139,7 +139,7 @@ describe('balsa certs', () => {
     for (const name of ['n1.crt', 'ca', '../client-n1'])
       assert.match(
         await certs.refusal('revoke', name),
-        /no certificate of .* It has those of client-app, client-n1/,
+        /no certificate for .* Existing certificates: client-app, client-n1/,
       )
   })
 
@@ -147,12 +147,12 @@ describe('balsa certs', () => {
     const certs = new Certs()
     assert.match(
       await certs.refusal('new-client', 'app'),
-      /has no authority: make one with `balsa certs init`/,
+      /has no CA: create one with `balsa certs init`/,
     )
     await certs.make('init', '--client', 'app')
-    assert.match(await certs.refusal('new-node', 'n1=db1:7001'), /"db1:7001" is no host/)
+    assert.match(await certs.refusal('new-node', 'n1=db1:7001'), /"db1:7001" is not a valid host/)
     assert.match(await certs.refusal('new-node', 'ca'), /choose another id/)
-    assert.match(await certs.refusal('new-client', '../app'), /no name for a client/)
+    assert.match(await certs.refusal('new-client', '../app'), /not a valid client name/)
     renameSync(join(certs.dir, 'ca.key'), join(certs.dir, 'elsewhere'))
     assert.match(await certs.refusal('renew', '--all'), /ca\.key is missing/)
     renameSync(join(certs.dir, 'client-app.key'), join(certs.dir, 'ca.key'))

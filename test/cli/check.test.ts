@@ -101,7 +101,7 @@ describe('balsa check', () => {
       ),
       2,
     )
-    assert.match(odd.stderr.text, /event 8: "revision" must be a whole number, not "nine"/)
+    assert.match(odd.stderr.text, /event 8: "revision" must be an integer, not "nine"/)
   })
 
   it('takes values that are JSON themselves', async () => {
@@ -139,17 +139,17 @@ describe('balsa check', () => {
     const cases: readonly (readonly [RegExp, readonly string[]])[] = [
       [/missing required argument/, []],
       [/no such file or directory/, [join(folder, 'nowhere')]],
-      [/line 1: it is not JSON/, [await write('bad', 'x')]],
+      [/line 1: invalid JSON/, [await write('bad', 'x')]],
       [/line 1 has \\ud83d, half of a/, [await write('half', '{"process":1,"type":"ok","value":"\\ud83d"}')]],
-      [/there is nothing to check/, [await write('empty', '')]],
+      [/nothing to check: the history has no operations/, [await write('empty', '')]],
       [
-        /there is nothing to check/,
+        /nothing to check: the history has no operations/,
         [await write('failed', '{"process":1,"type":"invoke","op":"read"}{"process":1,"type":"fail"}')],
       ],
       [/no model supports/, [await write('odd', '{"process":1,"type":"invoke","op":"fly"}')]],
-      [/the model register has no operation "put"/, [good, '--model', 'register']],
+      [/the register model does not support the operation "put"/, [good, '--model', 'register']],
       [/no such file or directory/, [good, '--html', join(folder, 'no', 'page.html')]],
-      [/whole number/, [good, '--max-steps', '0']],
+      [/an integer of at least 1/, [good, '--max-steps', '0']],
       [/Allowed choices/, [good, '--model', 'queue']],
     ]
     for (const [message, args] of cases) {

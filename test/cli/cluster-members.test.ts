@@ -45,7 +45,7 @@ describe('balsa cluster add', () => {
       assert.deepEqual([...added.map(({ exit }) => exit), idsIn(dir)], [0, 0, 'n1 n2 n3 n4 n5'])
       // Either request may come first.
       const [first] = added.map(({ stdout }) => stdout.text).sort()
-      assert.match(first!, /^n4 is started: [\d.:]+\nn4 votes now\. The cluster has \d nodes\.\n$/)
+      assert.match(first!, /^Started n4 at [\d.:]+\nn4 is now a voter\. The cluster has \d nodes\.\n$/)
       const nodes = clusterFile(dir)
       assert.equal(new Set(nodes.flatMap((node) => [node.clientAddress, node.peerAddress])).size, 10)
       assert.match(nodes[4]!.restartCommand, new RegExp(`--id n5 .* --join ${nodes[0]!.clientAddress}$`))
@@ -59,16 +59,16 @@ describe('balsa cluster add', () => {
       assert.equal(exit, 3)
       assert.match(
         stderr.text,
-        /n4 has ended: the node could not start: the log ends below its mark\nLog: .*n4\.log/,
+        /n4 exited: the node could not start: the log ends below its mark\nLog: .*n4\.log/,
       )
     }))
 
   it('needs a running cluster, and one without a relay', () =>
     withLocalWorld(async ({ dir, start }) => {
-      assert.match((await cluster(dir, ['add'])).stderr.text, /no cluster is running from/)
+      assert.match((await cluster(dir, ['add'])).stderr.text, /no cluster is running in/)
       const run = start(['--relay'])
       await run.world.stdout.waitFor(ready)
-      assert.match((await cluster(dir, ['add'])).stderr.text, /with a relay cannot grow/)
+      assert.match((await cluster(dir, ['add'])).stderr.text, /cannot add nodes to a cluster with a relay/)
       await stop(run)
       const late = await cluster(dir, ['add'])
       assert.equal(late.exit, 2)
@@ -107,7 +107,7 @@ describe('balsa cluster remove', () => {
       assert.equal(await wrong.run('cluster', 'start', '--dir', dir, '--base-port', '7001'), 2)
       assert.match(
         wrong.stderr.text,
-        /nodes were added to this cluster or removed from it: .* without --base-port/,
+        /nodes were added to or removed from this cluster: .* without --base-port/,
       )
       const again = start()
       await again.world.stdout.waitFor(ready)

@@ -21,7 +21,7 @@ describe('balsa cluster start --tls', () => {
     const start = ['cluster', 'start', '--tls', '--nodes', '1', '--base-port', '0', '--dir', dir]
     const cluster = balsa(start, TIMES)
     try {
-      const text = await cluster.world.stdout.waitFor(/Ctrl-C stops/)
+      const text = await cluster.world.stdout.waitFor(/Ctrl-C to stop/)
       const variables = /^ {2}export (.+)$/m.exec(text)![1]!.split(' ')
       const env = Object.fromEntries(variables.map((variable) => variable.split('=') as [string, string]))
       const endpoints = clusterFile(dir)[0]!.clientAddress
@@ -31,7 +31,7 @@ describe('balsa cluster start --tls', () => {
         BALSA_CLIENT_TLS_CA: env.BALSA_CLIENT_TLS_CA,
       })
       assert.equal(await nobody.exit, 3)
-      assert.match(nobody.world.stdout.text, /asks for a certificate, and none was shown/)
+      assert.match(nobody.world.stdout.text, /requires a client certificate, but none was presented/)
       const added = balsa(['cluster', 'add', '--dir', dir])
       assert.equal(await added.exit, 0, added.world.stderr.text)
     } finally {
@@ -45,7 +45,7 @@ describe('balsa cluster start --tls', () => {
       const commands: string[] = []
       for (const args of [['--tls'], []]) {
         const { world, exit } = local.start(args, { BALSA_TLS_CERT: 'certificate-of-a-client.crt' })
-        await world.stdout.waitFor(/Ctrl-C stops/)
+        await world.stdout.waitFor(/Ctrl-C to stop/)
         assert.ok(world.connections.at(-1)?.tls?.cert)
         commands.push(clusterFile(local.dir)[1]!.restartCommand)
         world.signals.emit('SIGTERM')

@@ -21,7 +21,7 @@ import {
   withLocalWorld,
 } from './support/local-cluster.ts'
 
-const ready = /The cluster is ready: n1 leads \(term 1\)\./
+const ready = /The cluster is ready: n1 is the leader \(term 1\)\./
 
 describe('balsa cluster start', () => {
   it('starts three nodes, says when there is a leader and what to type, and stops all at a signal', () =>
@@ -49,7 +49,7 @@ describe('balsa cluster start', () => {
       const sockets = await Promise.all(nodes.map(({ clientAddress }) => connected(clientAddress)))
 
       local.status = statusOf('n1', {})
-      const text = await world.stdout.waitFor(/Ctrl-C stops/)
+      const text = await world.stdout.waitFor(/Ctrl-C to stop/)
       assert.match(text, ready)
       const endpoints = nodes.map(({ clientAddress }) => clientAddress).join(',')
       assert.ok(text.includes(`\n  npx balsa put greeting hello --endpoints ${endpoints}\n`), text)
@@ -72,9 +72,9 @@ describe('balsa cluster start', () => {
       process.kill(n1.pid, 'SIGKILL')
       local.status = statusOf('n3', { n1: n1.pid, n2: n2.pid, n3: 1 }, 2)
       await world.stdout.waitFor(/n1 \(pid \d+\) was killed by SIGKILL\.\nThe cluster continues with 2 of 3/)
-      await world.stdout.waitFor(/n3 leads now \(term 2\)/)
+      await world.stdout.waitFor(/n3 is now the leader \(term 2\)/)
       process.kill(n2.pid, 'SIGKILL')
-      await world.stdout.waitFor(/n2 .* was killed by SIGKILL\.\nOnly 1 of 3 nodes are running.* until 2 run/)
+      await world.stdout.waitFor(/n2 .* was killed by SIGKILL\.\nOnly 1 of 3 nodes are running.* until 2 are up/)
       assert.ok(world.stdout.text.includes(`\n  ${n2.restartCommand}\n`))
       // Neither was restarted.
       assert.deepEqual(
@@ -86,10 +86,10 @@ describe('balsa cluster start', () => {
       try {
         await once(byHand.stdout, 'data')
         local.status = statusOf('n3', { n1: null, n2: byHand.pid!, n3: 1 }, 2)
-        await world.stdout.waitFor(new RegExp(`n2 is back \\(pid ${byHand.pid}, started by hand\\)`))
+        await world.stdout.waitFor(new RegExp(`n2 is back \\(pid ${byHand.pid}, started manually\\)`))
         assert.equal(clusterFile(local.dir)[1]!.pid, byHand.pid)
         world.signals.emit('SIGTERM')
-        await world.stdout.waitFor(/n2 was started by hand and keeps running/)
+        await world.stdout.waitFor(/n2 was started manually and is still running/)
         assert.equal(byHand.exitCode, null)
       } finally {
         byHand.kill('SIGKILL')
@@ -119,14 +119,14 @@ describe('balsa cluster start', () => {
         process.kill(node.pid!, 'SIGKILL')
         await closed(socket)
         const first = await startAgain()
-        await world.stdout.waitFor(new RegExp(`n2 is back \\(pid ${first}, started by hand\\)`))
+        await world.stdout.waitFor(new RegExp(`n2 is back \\(pid ${first}, started manually\\)`))
         local.status = statusOf('n3', {})
         await end(byHand[0]!)
         await world.stdout.waitFor(
-          new RegExp(`n2 \\(pid ${first}\\) has ended .*\\nThe cluster continues with 2 of 3`),
+          new RegExp(`n2 \\(pid ${first}\\) exited .*\\nThe cluster continues with 2 of 3`),
         )
         const second = await startAgain()
-        await world.stdout.waitFor(new RegExp(`n2 is back \\(pid ${second}, started by hand\\)`))
+        await world.stdout.waitFor(new RegExp(`n2 is back \\(pid ${second}, started manually\\)`))
         assert.equal(clusterFile(local.dir)[1]!.pid, second)
         await end(byHand[1]!)
         // At the same moment as the last one ended, for all that the cluster can see.
@@ -135,7 +135,7 @@ describe('balsa cluster start', () => {
         assert.equal(await exit, 0)
         assert.match(
           world.stdout.text,
-          new RegExp(`n2 was started by hand and keeps running .* kill ${third}\\n`),
+          new RegExp(`n2 was started manually and is still running .* kill ${third}\\n`),
         )
 
         await end(byHand[2]!)
@@ -144,7 +144,7 @@ describe('balsa cluster start', () => {
         assert.equal(await again.exit, 2)
         assert.match(
           again.world.stderr.text,
-          new RegExp(`already running from .*: n2 \\(pid ${last}\\)[^]*\`kill ${last}\``),
+          new RegExp(`already running in .*: n2 \\(pid ${last}\\)[^]*\`kill ${last}\``),
         )
       } finally {
         for (const child of byHand) child.kill('SIGKILL')
@@ -155,7 +155,7 @@ describe('balsa cluster start', () => {
     withLocalWorld(async (local) => {
       local.status = statusOf(null, {})
       const { world } = local.start([], { FAKE_FAIL: 'n2' })
-      const text = await world.stdout.waitFor(/To start it again/)
+      const text = await world.stdout.waitFor(/To restart it/)
       assert.match(
         text,
         /n2 .*exited with code 4\.\n {2}the node could not start: the log ends below its mark\n/,
@@ -169,7 +169,7 @@ describe('balsa cluster start', () => {
       local.status = statusOf(null, {})
       const { world, exit } = local.start([], { FAKE_FAIL: 'n2,n3' })
       assert.equal(await exit, 4)
-      assert.match(world.stdout.text, /No majority of the nodes came up\. Log: .*\.log/)
+      assert.match(world.stdout.text, /Could not start a majority of the nodes\. Log: .*\.log/)
       await assert.rejects(connectOnce(clusterFile(local.dir)[0]!.clientAddress), { code: 'ECONNREFUSED' })
     }))
 
@@ -199,8 +199,8 @@ describe('balsa cluster start', () => {
       ;(await connected(n1!.clientAddress)).destroy()
       const second = local.start()
       assert.equal(await second.exit, 2)
-      assert.match(second.world.stderr.text, new RegExp(`already running from .*: n1 \\(pid ${n1!.pid}\\)`))
-      assert.match(second.world.stderr.text, /npx balsa put greeting hello[^]*ctrl-C/)
+      assert.match(second.world.stderr.text, new RegExp(`already running in .*: n1 \\(pid ${n1!.pid}\\)`))
+      assert.match(second.world.stderr.text, /npx balsa put greeting hello[^]*Ctrl-C/)
       assert.equal(clusterFile(local.dir)[0]!.pid, n1!.pid)
     }))
 
@@ -212,8 +212,8 @@ describe('balsa cluster start', () => {
       const { port } = server.address() as AddressInfo
       try {
         for (const [base, words] of [
-          [port - 1, `${port} \\(n2 would listen there for clients\\)`],
-          [port - 1002, `${port} \\(n3 would listen there for the other nodes\\)`],
+          [port - 1, `${port} \\(the client port of n2\\)`],
+          [port - 1002, `${port} \\(the peer port of n3\\)`],
         ] as const) {
           const { world, exit } = local.start(['--base-port', String(base)])
           assert.equal(await exit, 2)
@@ -233,7 +233,7 @@ describe('balsa cluster start', () => {
       assert.match(wrong.world.stderr.text, /three heartbeats of 900 ms/)
       const large = local.start([], { BALSA_MAX_UNWRITTEN_BYTES: '64GiB' })
       assert.equal(await large.exit, 2)
-      assert.match(large.world.stderr.text, /its heap exceeds 4096 MiB/)
+      assert.match(large.world.stderr.text, /the heap exceeds 4096 MiB/)
 
       const { world } = local.start([], { BALSA_HEARTBEAT_MS: '50', BALSA_ID: 'nx', BALSA_ADVERTISE: 'h:1' })
       await world.stdout.waitFor(ready)
@@ -265,7 +265,7 @@ describe('balsa cluster start', () => {
       withLocalWorld(async (local) => {
         const { world, exit } = local.start(args)
         assert.equal(await exit, 2)
-        assert.match(world.stderr.text, new RegExp(`${args[0]}.*whole number from`))
+        assert.match(world.stderr.text, new RegExp(`${args[0]}.*an integer from`))
       }))
   }
 
@@ -279,7 +279,7 @@ describe('balsa cluster start', () => {
         // The end of standard input does not end it.
         supervisor.stdin.end()
         let text = ''
-        while (!text.includes('Ctrl-C stops')) {
+        while (!text.includes('Ctrl-C to stop')) {
           const [chunk] = (await once(supervisor.stdout, 'data')) as [Buffer]
           text += chunk.toString()
         }

@@ -34,18 +34,18 @@ describe('a command line', () => {
     ['a list of keys', ['keys', 'a'], /unknown command 'keys': use `balsa ls`/],
     ['the name that another store has for it', ['set', 'a', '1'], /'set': use `balsa put`/],
     ['bytes that are no text', ['put', 'a\uFFFD', '1'], /not UTF-8.*--hex/],
-    ['a value that asks for help', ['put', 'a', '-h'], /-h can be .* a key or value.*balsa put -- KEY/],
-    ['a value that asks for the version', ['put', 'a', '--version'], /--version can be/],
-    ['a value that begins as -V', ['put', 'a', '-Value'], /-Value can be/],
-    ['a key that asks for help', ['put', '--help', '1'], /--help can be/],
-    ['a value that is an option', ['put', 'a', '--json', 'b', '--json'], /--json can be/],
-    ['a value that takes the next key', ['put', 'a', '--timeout', '5s', '1'], /--timeout can be/],
-    ['a key that asks for help after another', ['get', 'a', '-h'], /-h can be/],
-    ['a new value that is a condition', ['cas', 'a', '1', '--absent'], /--absent can be/],
-    ['an old value that is an option', ['cas', 'a', '--json', '1'], /--json can be/],
+    ['a value that asks for help', ['put', 'a', '-h'], /-h could be .* a key or value.*balsa put -- KEY/],
+    ['a value that asks for the version', ['put', 'a', '--version'], /--version could be/],
+    ['a value that begins as -V', ['put', 'a', '-Value'], /-Value could be/],
+    ['a key that asks for help', ['put', '--help', '1'], /--help could be/],
+    ['a value that is an option', ['put', 'a', '--json', 'b', '--json'], /--json could be/],
+    ['a value that takes the next key', ['put', 'a', '--timeout', '5s', '1'], /--timeout could be/],
+    ['a key that asks for help after another', ['get', 'a', '-h'], /-h could be/],
+    ['a new value that is a condition', ['cas', 'a', '1', '--absent'], /--absent could be/],
+    ['an old value that is an option', ['cas', 'a', '--json', '1'], /--json could be/],
   ]
   for (const [what, args, message] of wrong) {
-    it(`is refused with ${what}, before anything is done`, async () => {
+    it(`is rejected with ${what}, before doing anything`, async () => {
       const world = fakeWorld()
       assert.equal(await world.run(...args), 2)
       assert.match(world.stderr.text, message)
@@ -57,7 +57,7 @@ describe('a command line', () => {
   it('tells of an option that lacks its value', async () => {
     const world = fakeWorld()
     assert.equal(await world.run('get', 'a', '--consistency'), 2)
-    assert.match(world.stderr.text, /--consistency needs a value.*balsa get -- KEY/)
+    assert.match(world.stderr.text, /--consistency requires a value.*balsa get -- KEY/)
   })
 
   it('shows the help of a command where options stand before it, as in the shell', async () => {
@@ -93,7 +93,7 @@ describe('a command line', () => {
       for (const fd of [nowhere, 2 ** 20]) {
         const world = fakeWorld({ ...putting, stdin: Object.assign(Readable.from([]), { fd }) })
         assert.equal(await world.run('put', 'a', '-'), 2)
-        assert.match(world.stderr.text, /but there is none/)
+        assert.match(world.stderr.text, /but it is closed or not readable/)
         assert.deepEqual(world.calls, [])
       }
     } finally {
@@ -102,7 +102,7 @@ describe('a command line', () => {
     const typed = Object.assign(Readable.from([Buffer.from('x')]), { isTTY: true, fd: 0 })
     const terminal = fakeWorld({ ...putting, stdin: typed })
     assert.equal(await terminal.run('put', 'a', '-'), 0)
-    assert.match(terminal.stderr.text, /ctrl-D/)
+    assert.match(terminal.stderr.text, /Ctrl-D/)
     assert.deepEqual(terminal.calls[0]![1], [['a', 'x']])
   })
 })

@@ -35,14 +35,14 @@ describe('balsa get', () => {
     const world = fakeWorld(reading(entry('a', '1'), undefined, entry('c', '3')))
     assert.equal(await world.run('get', 'a', 'b', 'c'), 1)
     assert.equal(world.stdout.text, 'a\t1\nc\t3\n')
-    assert.equal(world.stderr.text, 'balsa: there is no key b\n')
+    assert.equal(world.stderr.text, 'balsa: key not found: b\n')
   })
 
   it('prints nothing on standard output for one key that is missing', async () => {
     const world = fakeWorld(reading(undefined))
     assert.equal(await world.run('get', '--hex', 'ff00'), 1)
     assert.equal(world.stdout.text, '')
-    assert.equal(world.stderr.text, 'balsa: there is no key ff00\n')
+    assert.equal(world.stderr.text, 'balsa: key not found: ff00\n')
   })
 
   it('fails where what it prints is lost, and not where its reader has gone away', async () => {
@@ -166,8 +166,8 @@ describe('balsa put', () => {
     ['a key without a value', ['put', 'a', '1', 'b'], /"b" has no value/],
     ['no arguments', ['put'], /missing required argument/],
     ['two values from standard input', ['put', 'a', '-', 'b', '-'], /only one value can be "-"/],
-    ['hexadecimal that is none', ['put', '--hex', '6', '61'], /"6" is not hex.*68656c6c6f/],
-    ['base64 that is none', ['put', '--base64', 'YQ==', 'a$'], /"a\$" is not base64/],
+    ['hexadecimal that is none', ['put', '--hex', '6', '61'], /"6" is not valid hex.*68656c6c6f/],
+    ['base64 that is none', ['put', '--base64', 'YQ==', 'a$'], /"a\$" is not valid base64/],
     ['two notations', ['put', '--base64', '--hex', 'YQ==', 'YQ=='], /cannot be used with/],
     ['an unknown option', ['put', '--jsn', 'a', 'b'], /unknown option --jsn; did you mean --json/],
     ['a time-out without a unit', ['put', 'a', 'b', '--timeout', '5'], /--timeout.*500ms, 5s, 1m/],
@@ -204,7 +204,7 @@ describe('balsa delete', () => {
     const world = fakeWorld({ methods })
     assert.equal(await world.run('delete', 'a'), 1)
     assert.equal(world.stdout.text, '')
-    assert.match(world.stderr.text, /there is no key a/)
+    assert.match(world.stderr.text, /key not found: a/)
     const json = fakeWorld({ methods })
     assert.equal(await json.run('--json', 'delete', 'a'), 1)
     assert.deepEqual(JSON.parse(json.stdout.text), { deleted: false, revision: 3 })
@@ -226,7 +226,7 @@ describe('balsa cas', () => {
     [['cas', '--', 'k', 'old', 'new'], { value: 'old' }],
   ]
   for (const [args, condition] of forms) {
-    it(`understands ${args.join(' ')}`, async () => {
+    it(`accepts ${args.join(' ')}`, async () => {
       const world = fakeWorld(succeeding)
       assert.equal(await world.run(...args), 0)
       assert.deepEqual(world.calls, [['cas', 'k', condition, 'new', DEFAULTS]])
@@ -264,9 +264,9 @@ describe('balsa cas', () => {
   })
 
   const wrong: [string[], RegExp][] = [
-    [['cas', 'k', 'old'], /cas takes a key, the value that must be there and the new value/],
+    [['cas', 'k', 'old'], /cas takes a key, the expected value and the new value/],
     [['cas', 'k', '--absent', 'old', 'new'], /takes a key and the new value/],
-    [['cas', 'k', '--if-revision', 'x', 'new'], /--if-revision.*whole number/],
+    [['cas', 'k', '--if-revision', 'x', 'new'], /--if-revision.*an integer/],
     [['cas', 'k', '--if-revision', '1', '--absent', 'new'], /cannot be used with/],
     [['cas', 'k', '-', '-'], /only one value can be "-"/],
   ]
@@ -286,7 +286,7 @@ describe('global options', () => {
     ['before', [...given, 'get', 'k']],
     ['after', ['get', 'k', ...given]],
   ] as const) {
-    it(`are understood ${where} the command`, async () => {
+    it(`are accepted ${where} the command`, async () => {
       const world = fakeWorld(reading(entry('k', 'v')))
       assert.equal(await world.run(...args), 0)
       assert.deepEqual(world.connections, [
@@ -317,13 +317,13 @@ describe('errors', () => {
   const cases: [Error, number, string, boolean, RegExp][] = [
     [new UnavailableError('no node answers'), 3, 'UNAVAILABLE', false, /no node answers\n.*--endpoints/],
     [new TimeoutError('5 s are over'), 3, 'TIMEOUT', false, /5 s are over\n.*--timeout/],
-    [new OutcomeUnknownError('cut off'), 3, 'OUTCOME_UNKNOWN', true, /cut off\n.*may have happened/],
+    [new OutcomeUnknownError('cut off'), 3, 'OUTCOME_UNKNOWN', true, /cut off\n.*may have been applied/],
     [new ResourceExhaustedError('full'), 3, 'RESOURCE_EXHAUSTED', false, /full\n.*later/],
     [new InvalidArgumentError('key too long'), 2, 'INVALID_ARGUMENT', false, /^balsa: key too long\n$/],
     [new Error('bug'), 70, 'INTERNAL', false, /bug in Balsa[^]*at /],
   ]
   for (const [error, exitCode, code, outcomeUnknown, words] of cases) {
-    it(`of code ${code} exit with ${exitCode}, in words and as JSON, and close the client`, async () => {
+    it(`with code ${code} exit with ${exitCode}, as text and as JSON, and close the client`, async () => {
       const methods = { putMany: () => Promise.reject(error) }
       const world = fakeWorld({ methods })
       assert.equal(await world.run('put', 'a', 'b'), exitCode)
@@ -402,7 +402,7 @@ describe('balsa compact', () => {
   it('gives up history and says where the store is', async () => {
     const world = fakeWorld(compacting)
     assert.equal(await world.run('compact', '7'), 0)
-    assert.equal(world.stdout.text, 'deleted the history before revision 7 (the store is at 12)\n')
+    assert.equal(world.stdout.text, 'compacted the history before revision 7 (current revision 12)\n')
     assert.deepEqual(world.calls, [['compact', 7, DEFAULTS]])
     const json = fakeWorld(compacting)
     await json.run('compact', '7', '--json')
@@ -429,7 +429,7 @@ describe('what a shell would have replaced', () => {
     ]) {
       const world = fakeWorld()
       assert.equal(await world.run(...args), 2, args.join(' '))
-      assert.match(world.stderr.text, /only a shell (?:replaces|removes)[.:] give \//i, args.join(' '))
+      assert.match(world.stderr.text, /only a shell (?:expands|removes)[.:] use \//i, args.join(' '))
     }
   })
 })
@@ -443,7 +443,7 @@ describe('a variable that is misspelt', () => {
     assert.equal(await world.run('get', 'k'), 0)
     assert.match(
       world.stderr.text,
-      /^balsa: BALSA_ENDPOINT is not read: did you mean BALSA_ENDPOINTS\? .*7003\n$/,
+      /^balsa: BALSA_ENDPOINT is ignored: did you mean BALSA_ENDPOINTS\? .*7003\n$/,
     )
     for (const [args, more] of [
       [['--json'], {}],

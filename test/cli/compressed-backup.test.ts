@@ -13,7 +13,7 @@ const backup = recorded(FORMAT_VERSION, 'backup')
 
 describe('a compressed backup', () => {
   for (const [format, bytes] of Object.entries({ gzip: gzipSync(backup), zip: zipOf({ backup }) })) {
-    it(`is verified, converted and restored from ${format}, unless it is cut off`, async () => {
+    it(`is verified, converted and restored from ${format}, unless it is truncated`, async () => {
       const file = join(temporaryFolder(), 'backup')
       for (const [content, expected] of [
         [bytes.subarray(0, -4), 4],

@@ -81,9 +81,9 @@ describe('the configuration of a node', () => {
     const nodes = { peerTlsCert: 'n.pem', peerTlsKey: 'n-key.pem', peerTlsCa: 'ca.pem' }
     const clients = { tlsCert: 'c.pem', tlsKey: 'c-key.pem' }
     assert.deepEqual(resolveConfig({ flags: { ...nodes, ...clients } }).warnings, [])
-    assert.match(resolveConfig({ flags: clients }).warnings.join(), /the peer port has not/)
+    assert.match(resolveConfig({ flags: clients }).warnings.join(), /the peer port does not/)
     const cases: [ConfigSources['flags'], RegExp][] = [
-      [{ tlsCert: 'c.pem' }, /--tls-cert needs --tls-key: give all of them, or none/],
+      [{ tlsCert: 'c.pem' }, /--tls-cert needs --tls-key: set all of them or none/],
       [{ tlsCa: 'ca.pem' }, /--tls-ca needs --tls-cert and --tls-key/],
       [{ ...clients, tlsClientAuth: 'on' }, /--tls-client-auth on needs --tls-ca/],
       [{ ...clients, tlsCrl: 'ca.crl' }, /--tls-crl needs --tls-ca/],
@@ -179,31 +179,31 @@ describe('the configuration of a node', () => {
   })
 
   const refused: [string, ConfigSources, RegExp][] = [
-    ['an id that is no name', { flags: { id: 'n 1' } }, /--id: "n 1" is not a node id; use .*n1/],
+    ['an id that is no name', { flags: { id: 'n 1' } }, /--id: "n 1" is not a valid node id; use .*n1/],
     [
       'an id that is not among the peers',
       { flags: { id: 'n4', peers: THREE } },
       /--id n4 .*add n4=host:port/,
     ],
-    ['peers without an id', { flags: { peers: THREE } }, /--id is missing: say which of n1, n2, n3/],
+    ['peers without an id', { flags: { peers: THREE } }, /--id is missing: set it to one of n1, n2, n3/],
     [
       'an address without a port',
       { flags: { listen: 'localhost' } },
       /--listen: "localhost" is not host:port/,
     ],
-    ['a port out of range', { flags: { listen: 'a:70000' } }, /port 70000; give one from 0 to 65535/],
-    ['port 0 to dial', { flags: { advertise: 'a:0' } }, /--advertise: .*port 0; give one from 1/],
+    ['a port out of range', { flags: { listen: 'a:70000' } }, /port 70000; expected 0 to 65535/],
+    ['port 0 to dial', { flags: { advertise: 'a:0' } }, /--advertise: .*port 0; expected 1/],
     ['an IPv6 address without brackets', { flags: { listen: '::1:7001' } }, /not host:port.*\[::1\]:7001/],
-    ['a wildcard to dial', { flags: { advertise: '0.0.0.0:7001' } }, /--advertise: .*every address/],
+    ['a wildcard to dial', { flags: { advertise: '0.0.0.0:7001' } }, /--advertise: .*wildcard address/],
     [
       'a wildcard among the peers',
       { flags: { id: 'a', peers: 'a=0.0.0.0:1' } },
-      /a has the address 0\.0\.0\.0/,
+      /a has the wildcard address 0\.0\.0\.0/,
     ],
     [
       'a wildcard that nobody could dial',
       { flags: { peerListen: '0.0.0.0:8001' } },
-      /--peer-listen 0\.0\.0\.0:8001: give --peer-advertise/,
+      /--peer-listen 0\.0\.0\.0:8001: set --peer-advertise/,
     ],
     [
       'the same address for clients and peers',
@@ -213,7 +213,7 @@ describe('the configuration of a node', () => {
     [
       'an id twice among the peers',
       { flags: { id: 'a', peers: 'a=h:1,a=h:2' } },
-      /--peers: a is there twice/,
+      /--peers: duplicate id a;/,
     ],
     [
       'an address twice among the peers',
@@ -221,73 +221,73 @@ describe('the configuration of a node', () => {
       /a and b have the same address h:1/,
     ],
     ['a peer without an id', { flags: { id: 'a', peers: 'h:1' } }, /"h:1" is not id=host:port/],
-    ['no peers at all', { flags: { id: 'a', peers: ',' } }, /--peers: it is empty/],
-    ['a flag given twice', { flags: { peers: ['a=h:1', 'b=h:2'] } }, /--peers is given 2 times/],
+    ['no peers at all', { flags: { id: 'a', peers: ',' } }, /--peers: must not be empty/],
+    ['a flag given twice', { flags: { peers: ['a=h:1', 'b=h:2'] } }, /--peers was specified 2 times/],
     [
       'a time that is no number',
       { flags: { heartbeatMs: '1e2' } },
       /--heartbeat-ms: "1e2" is not a whole number/,
     ],
     ['a time out of range', { env: { BALSA_ELECTION_MS: '0' } }, /BALSA_ELECTION_MS: 0 is out of range/],
-    ['neither on nor off', { flags: { autoCompaction: 'yes' } }, /--auto-compaction: "yes".*on nor off/],
+    ['neither on nor off', { flags: { autoCompaction: 'yes' } }, /--auto-compaction: "yes".*expected on or off/],
     ['a size in unknown units', { flags: { cacheBytes: '1M' } }, /--cache-bytes: "1M".*1MiB/],
     ['an unknown log level', { flags: { logLevel: 'loud' } }, /--log-level: "loud".*trace, silent/],
-    ['an empty name', { flags: { clusterName: ' ' } }, /--cluster-name: it is empty/],
+    ['an empty name', { flags: { clusterName: ' ' } }, /--cluster-name: must not be empty/],
     ['a name with a space at its end', { flags: { clusterName: 'a ' } }, /--cluster-name: "a " .*space/],
     [
       'a flag’s own name among the flags',
       { flags: { 'peer-listen': 'a:1' } } as ConfigSources,
-      /flags has the unknown key "peer-listen": did you mean "peerListen"\?/,
+      /unknown key "peer-listen" in flags: did you mean "peerListen"\?/,
     ],
     [
       'the name that a setting has once it is read',
       { flags: { dataDir: 'x' } } as ConfigSources,
-      /unknown key "dataDir": did you mean "data"\?/,
+      /unknown key "dataDir" in flags: did you mean "data"\?/,
     ],
     [
       'a misspelt flag that is not set',
       { flags: { perrs: undefined } } as ConfigSources,
-      /unknown key "perrs": did you mean "peers"\?/,
+      /unknown key "perrs" in flags: did you mean "peers"\?/,
     ],
-    ['settings beside the flags', { id: 'n1' } as ConfigSources, /has no option "id": give .* flags: \{/],
+    ['settings beside the flags', { id: 'n1' } as ConfigSources, /has no option "id": pass .* flags: \{/],
     [
       'a flag of the wrong type',
       { flags: { listen: null } } as unknown as ConfigSources,
-      /--listen must be a text or a number/,
+      /--listen must be a string or a number/,
     ],
     [
       'a carriage return in the environment',
       { env: { BALSA_CLUSTER_NAME: 'prod\r' } },
-      /BALSA_CLUSTER_NAME: it has an invisible carriage return \(U\+000D\) at its end/,
+      /BALSA_CLUSTER_NAME: the value contains an invisible carriage return \(U\+000D\) at the end/,
     ],
     [
       'a byte order mark in a flag',
       { flags: { data: '\ufeffdata' } },
-      /--data: it has an invisible byte order mark \(U\+FEFF\) at its beginning/,
+      /--data: the value contains an invisible byte order mark \(U\+FEFF\) at the start/,
     ],
     [
       'a zero-width space in a file',
       file({ clusterName: 'pr\u200bod' }),
-      /"clusterName" in balsa\.json: it has an invisible zero-width space \(U\+200B\) after "pr"/,
+      /"clusterName" in balsa\.json: the value contains an invisible zero-width space \(U\+200B\) after "pr"/,
     ],
     [
       'a carriage return among the peers',
       { flags: { id: 'n1', peers: `${THREE}\r\n` } },
-      /--peers: it has an invisible carriage return/,
+      /--peers: the value contains an invisible carriage return/,
     ],
     [
       'a byte order mark before a variable’s name',
       { env: { '\ufeffBALSA_ID': 'n1' } },
-      /the name BALSA_ID in the environment has an invisible byte order mark/,
+      /the environment variable name BALSA_ID contains an invisible byte order mark/,
     ],
     ['a file that is no object', file([]), /balsa\.json must be a JSON object/],
-    ['an unknown key', file({ electionMS: 1000 }), /unknown key "electionMS": did you mean "electionMs"\?/],
-    ['a flag as a key', file({ 'peer-listen': 'a:1' }), /"peer-listen": did you mean "peerListen"\?/],
-    ['a key like no other', file({ colour: 1 }), /unknown key "colour"\. The known keys are id, data, /],
+    ['an unknown key', file({ electionMS: 1000 }), /unknown key "electionMS" in balsa\.json: did you mean "electionMs"\?/],
+    ['a flag as a key', file({ 'peer-listen': 'a:1' }), /"peer-listen" in balsa\.json: did you mean "peerListen"\?/],
+    ['a key like no other', file({ colour: 1 }), /unknown key "colour" in balsa\.json\. Valid keys are id, data, /],
     [
       'a value of the wrong type',
       file({ listen: null }),
-      /"listen" in balsa\.json must be a text or a number/,
+      /"listen" in balsa\.json must be a string or a number/,
     ],
     ['a switch that is neither on nor off', file({ autoCompaction: 'maybe' }), /autoCompaction/],
     ['peers of the wrong type', file({ peers: ['a'] }), /"peers" in balsa\.json must be an object/],
@@ -297,7 +297,7 @@ describe('the configuration of a node', () => {
     it(`refuses ${what}`, () => {
       const text = problemsOf(sources)
       assert.match(text, message)
-      assert.match(text, /^The configuration is wrong: [^\n]*$/, 'one cause makes one problem')
+      assert.match(text, /^Invalid configuration: [^\n]*$/, 'one cause makes one problem')
     })
   }
 
@@ -307,7 +307,7 @@ describe('the configuration of a node', () => {
     assert.equal(lines[0], 'The configuration has 4 problems:')
     assert.match(lines[1]!, /lisen/)
     assert.match(lines[2]!, /--listen/)
-    assert.match(lines[3]!, /--peers: n1 is there twice.*; "n2" is not id=host:port/)
+    assert.match(lines[3]!, /--peers: duplicate id n1;.*; "n2" is not id=host:port/)
     assert.match(lines[4]!, /--election-ms/)
     assert.equal(lines.length, 5)
   })
@@ -322,7 +322,7 @@ describe('the configuration of a node', () => {
     }
     const { config, warnings } = resolveConfig({ env })
     assert.deepEqual(warnings, [
-      'BALSA_HARTBEAT_MS in the environment is not a setting: did you mean BALSA_HEARTBEAT_MS?',
+      'environment variable BALSA_HARTBEAT_MS is not a setting: did you mean BALSA_HEARTBEAT_MS?',
     ])
     assert.equal(config.heartbeatMs, 100)
   })
@@ -353,12 +353,12 @@ describe('the configuration of a node', () => {
       ...{ BALSA_ID: '"n1"', BALSA_LISTEN: "'127.0.0.1:7001'", BALSA_CACHE_BYTES: '"1MiB"' },
       ...{ BALSA_AUDIT: '"on"', BALSA_PEERS: `"${THREE}"`, BALSA_HEARTBEAT_MS: '"5"' },
     })) {
-      assert.match(problemsOf({ env: { [name]: value } }), new RegExp(`${name}: .*The quotes around it`))
+      assert.match(problemsOf({ env: { [name]: value } }), new RegExp(`${name}: .*The quotes are treated as part`))
     }
     assert.doesNotMatch(problemsOf({ env: { BALSA_ID: 'n"1' } }), /quotes/)
     const { config, warnings } = resolveConfig({ env: { BALSA_CLUSTER_NAME: '"prod"' } })
     assert.equal(config.clusterName, '"prod"', 'as it has always been')
-    assert.deepEqual(warnings, ['--cluster-name is "prod", with the quotes'])
+    assert.deepEqual(warnings, ['--cluster-name "prod" includes literal quotes'])
   })
 
   it('warns where the node says another address of itself than the others dial', () => {
@@ -382,7 +382,7 @@ describe('the configuration of a node', () => {
     it('refuses limits that it cannot keep, and says how large the heap must be', () => {
       const flags = { maxUnwrittenBytes: '8GiB' }
       const text = problemsOf({ flags, heapBytes: large })
-      assert.match(text, /^The configuration is wrong: [^\n]*$/)
+      assert.match(text, /^Invalid configuration: [^\n]*$/)
       assert.match(text, /--max-unwritten-bytes 8589934592.* 2432 MiB \(2048 MiB for unwritten changes/)
       assert.match(text, / exceeds 2096 MiB\. Lower .* NODE_OPTIONS=--max-old-space-size=2432$/)
       assert.deepEqual(resolveConfig({ flags, heapBytes: 2432 * MIB }).warnings, [])
@@ -396,7 +396,7 @@ describe('the configuration of a node', () => {
         const { warnings } = resolveConfig({ flags, heapBytes: small })
         assert.match(
           warnings.join(),
-          /may grow to \d+ MiB .* Node ends .* 259 MiB\. Lower the setting or, .* raise/,
+          /may grow to \d+ MiB .* Node aborts .* 259 MiB\. Lower the setting or, .* raise/,
         )
       }
       const more = problemsOf({ flags: { maxUnwrittenBytes: '257MiB' }, heapBytes: small })

@@ -142,7 +142,7 @@ describe('balsa cluster start with real nodes', () => {
           .map(({ clientAddress }) => clientAddress)
           .join(',')
       const cluster = start()
-      const [, leader] = await cluster.waitFor(/The cluster is ready: (n\d) leads/)
+      const [, leader] = await cluster.waitFor(/The cluster is ready: (n\d) is the leader/)
       const at = ['--endpoints', endpoints(), '--timeout', '20s']
       assert.equal((await balsa(['put', 'greeting', 'hello', ...at])).exitCode, 0)
 

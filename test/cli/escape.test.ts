@@ -60,7 +60,7 @@ describe('control characters', () => {
     const lines = ESCAPED.replace('\\n\\t', '\n\t')
     assert.equal(await onScreen('get', KEY), `${lines}\n`)
     assert.equal(await onScreen('get', '--raw', KEY), lines)
-    assert.ok((await onScreen('get', '--hex', TEXT)).startsWith(`balsa: "${lines}" is not hex`))
+    assert.ok((await onScreen('get', '--hex', TEXT)).startsWith(`balsa: "${lines}" is not valid hex`))
     assert.equal(await onScreen('get', 'binary'), '0x9bff\n')
   })
 

@@ -89,7 +89,7 @@ describe('leases on the command line', () => {
     assert.equal(await cluster.client.get('gone'), undefined)
     assert.match(
       (await run('get', 'gone', '--long', '--revision', `${revision}`)).text,
-      /lease \d+, ended\n$/,
+      /lease \d+, expired\n$/,
     )
     for (const verb of ['show', 'revoke']) assert.equal((await run('lease', verb, lease.id)).exitCode, 1)
   })

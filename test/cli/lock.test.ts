@@ -68,7 +68,7 @@ describe('balsa lock and balsa elect', () => {
   ]
   for (const { command, signal, script, on = process.platform } of cases) {
     it(
-      `end all that was started on ${signal}, before the next one begins`,
+      `terminate all child processes on ${signal}, before the next holder starts`,
       { skip: on !== process.platform },
       async () => {
         const world = realWorld()
@@ -127,7 +127,7 @@ describe('balsa lock and balsa elect', () => {
     await cluster.client.deleteRange({ prefix: 'job/' })
     const { exitCode, errors } = await running
     assert.equal(exitCode, 3)
-    assert.match(errors, /it was lost/)
+    assert.match(errors, /lost the lock or leadership/)
     // The pipe ends when nobody is left who could write to it.
     await worker
   })
@@ -142,7 +142,7 @@ describe('balsa lock and balsa elect', () => {
     await lonely[Symbol.asyncDispose]()
     const { exitCode, errors } = await running
     assert.equal(exitCode, 3)
-    assert.match(errors, /it was lost/)
+    assert.match(errors, /lost the lock or leadership/)
   })
 
   it('give up after --wait, with an exit code of their own', async () => {

@@ -37,24 +37,24 @@ describe('balsa log-level', () => {
     assert.equal(await balsa(node, 'log-level'), '0 n1 info\n')
     assert.equal(await balsa(node, 'log-level debug --node n1'), '0 n1 debug (was info)\n')
     await balsa(node, 'put k v')
-    assert.match(log, /"method":"PutMany".*answered a request/)
+    assert.match(log, /"method":"PutMany".*handled a request/)
     assert.match(await balsa(node, 'log-level silent --json'), /"level":"silent","previous":"debug"/)
     assert.match(log, /"to":"silent"/)
     log = ''
     await balsa(node, 'put audited v')
     await until('the audit', () => log.includes('audited'))
-    assert.doesNotMatch(log, /answered a request/)
+    assert.doesNotMatch(log, /handled a request/)
   })
 
   it('refuses unknown levels and nodes, and everybody but root', async () => {
     await using node = await startLiveNode({}, { write() {} })
     await allFeatures([node])
     assert.match(await balsa(node, 'log-level loud'), /^2 .*debug/s)
-    assert.match(await balsa(node, 'log-level info --node n9'), /^2 .*no node n9: give one of n1/)
+    assert.match(await balsa(node, 'log-level info --node n9'), /^2 .*unknown node n9: expected one of n1/)
     const ask = (level: string, id: string) =>
       askLogLevel(node.clientAddress, { level, node: id }, { timeoutMs: 30_000 })
     await assert.rejects(ask('loud', ''), { code: 'INVALID_ARGUMENT' })
-    await assert.rejects(ask('info', 'n9'), /another node, n1/)
+    await assert.rejects(ask('info', 'n9'), /wrong node: this is n1/)
     for (const line of ['user add root long-password', 'user add web long-password', 'auth enable'])
       assert.match(await balsa(node, line), /^0/)
     await assert.rejects(ask('info', ''), { code: 'UNAUTHENTICATED' })

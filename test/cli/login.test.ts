@@ -30,7 +30,7 @@ describe('the user of a command', () => {
     assert.equal(await given.run('--user', 'ann:b', '--token', 'a.1.b', 'get', 'k'), 2)
     const fromEnv = fakeWorld({ env: { BALSA_USER: 'ann:b', BALSA_TOKEN: 'a.1.b' } })
     assert.equal(await fromEnv.run('get', 'k'), 2)
-    assert.match(fromEnv.stderr.text, /both say who you are/)
+    assert.match(fromEnv.stderr.text, /are both set/)
   })
 
   it('can ask for a token, of which only the token is printed', async () => {
@@ -57,7 +57,7 @@ describe('the user of a command', () => {
   it('needs a name and a password', async () => {
     const world = fakeWorld({ env: { BALSA_USER: 'ann' } })
     assert.equal(await world.run('get', 'k'), 2)
-    assert.match(world.stderr.text, /BALSA_USER: a user is given as name:password/)
+    assert.match(world.stderr.text, /BALSA_USER: expected name:password/)
   })
 
   it('has no quotes, as a file of variables may have kept them', async () => {
@@ -65,7 +65,7 @@ describe('the user of a command', () => {
     for (const [name, value] of Object.entries(quoted)) {
       const world = fakeWorld({ methods, env: { [name]: value } })
       assert.equal(await world.run('get', 'k'), 2)
-      assert.match(world.stderr.text, new RegExp(`^balsa: ${name}: .*The quotes around it`))
+      assert.match(world.stderr.text, new RegExp(`^balsa: ${name}: .*The quotes are treated as part`))
       assert.doesNotMatch(world.stderr.text, /secret/)
     }
     const world = fakeWorld({ methods, env: { BALSA_USER: 'ann:"secret"' } })

@@ -43,7 +43,7 @@ describe('a command that cannot reach a majority', () => {
     const misled = fakeWorld({
       methods: {
         ...hanging(0),
-        status: () => Promise.reject(new InvalidArgumentError('the port for nodes')),
+        status: () => Promise.reject(new InvalidArgumentError('the peer port')),
       },
     })
     const electing = fakeWorld({ methods: hanging(3, false, 2000) })
@@ -55,12 +55,12 @@ describe('a command that cannot reach a majority', () => {
       misled.run('get', 'k'),
     ])
     assert.deepEqual(codes, [3, 3, 3, 3, 3])
-    assert.match(get.stderr.text, /^balsa: 2 of 5 nodes answer, 3 are needed; silent: n3 at h3:1, n4/)
+    assert.match(get.stderr.text, /^balsa: 2 of 5 nodes reachable, 3 required; unreachable: n3 at h3:1, n4/)
     const { error } = JSON.parse(put.stderr.text) as { error: { code: string; message: string } }
     assert.equal(error.code, 'OUTCOME_UNKNOWN')
-    assert.match(error.message, /^no node answers: n1 at h1:1/)
-    assert.match(patient.stderr.text, /^balsa: 2 of 5 nodes answer.*; still trying\nbalsa: 2 of 5/)
+    assert.match(error.message, /^no node is reachable: n1 at h1:1/)
+    assert.match(patient.stderr.text, /^balsa: 2 of 5 nodes reachable.*; still trying\nbalsa: 2 of 5/)
     assert.match(electing.stderr.text, /^balsa: n1 knows no leader/)
-    assert.match(misled.stderr.text, /^balsa: the port for nodes/)
+    assert.match(misled.stderr.text, /^balsa: the peer port/)
   })
 })

@@ -17,7 +17,7 @@ it('commands whose endpoints lead to two clusters say so, or keep to the one wit
   ]) {
     const { exitCode, errors } = await balsa(...args, '--endpoints', `${stray},${own}`)
     assert.equal(exitCode, 3)
-    assert.match(errors, /the endpoints lead to different clusters/)
+    assert.match(errors, /the endpoints belong to different clusters/)
   }
   assert.equal(existsSync(join(dir, 'backup')), false)
   const all = ['--endpoints', `${stray},${own},${other}`]
@@ -26,6 +26,6 @@ it('commands whose endpoints lead to two clusters say so, or keep to the one wit
   assert.equal((JSON.parse(backup.text) as { clusterName: string }).clusterName, 'production')
   assert.equal(await staging.client.get('k'), undefined)
   const { text } = await balsa('status', ...all)
-  assert.match(text, /2 of 2 nodes answer/)
-  assert.ok(text.includes(`${stray} leads to another cluster (n1 of "staging")`))
+  assert.match(text, /2 of 2 nodes reachable/)
+  assert.ok(text.includes(`${stray} belongs to another cluster (n1 of "staging")`))
 })

@@ -23,7 +23,7 @@ describe('balsa recover --force-new-cluster', () => {
   it('says how far the log goes, to compare survivors, and changes nothing without --yes', async () => {
     const { exitCode, text, before, after } = await force(() => {})
     assert.equal(exitCode, 0)
-    assert.match(text, /last entry is of term 3 and has index \d+/)
+    assert.match(text, /last entry has term 3 and index \d+/)
     assert.match(text, /Writes that only the lost nodes had are lost/)
     assert.deepEqual(after, before)
   })

@@ -8,7 +8,7 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 import { balsa } from './support/balsa.ts'
 
 const WAY =
-  /has format version 2; .* reads version 3\. Start its node once with this version, which migrates it\./
+  /has format version 2; .* reads version 3\. Start the node once with this version to migrate it\./
 
 describe('the data of the version that kept present and history apart', () => {
   it('is read by `recover` and `backup --data` once its node was started, and left as it is before', async () => {
@@ -40,7 +40,7 @@ describe('the data of the version that kept present and history apart', () => {
     await writeFile(file, recorded(2, 'backup'))
     const verified = await balsa('backup', 'verify', file)
     assert.equal(verified.exitCode, 0, verified.errors)
-    assert.match(verified.text, /is whole: cluster "old" at revision 49: 28 keys, 1 session/)
+    assert.match(verified.text, /is intact: cluster "old" at revision 49: 28 keys, 1 session/)
     const options = ['--dir', join(dir, 'new'), '--cluster-name', 'new', '--first-revision', '1000']
     const restored = await balsa('restore', file, ...options)
     assert.equal(restored.exitCode, 0, restored.errors)

@@ -151,16 +151,16 @@ describe('a node that is started on an older copy of its data directory', () => 
     assert.equal(await nodes.has('lost'), false, 'nobody can know')
 
     const left = await endOf(await nodes.start('n3'))
-    assert.match(left.message, /While n3 was away, n1 was started on an older copy/)
+    assert.match(left.message, /While n3 was offline, n1 was started on an older copy/)
     await assert.rejects(nodes.start('n3'), OlderCopyError, 'it has nothing to say against n1 any more')
     nodes.forget('n3')
     await nodes.put('after')
-    await nodes.healthy('n1', /acknowledged writes that n3 has may be missing/)
+    await nodes.healthy('n1', /acknowledged writes held by n3 may be missing/)
 
     const recover = ['recover', '--data', nodes.dataOf('n3'), '--endpoints', nodes.addresses.join(',')]
     const told = await balsa(...recover)
     assert.equal(told.exitCode, 8)
-    assert.match(told.text, /While n3 was away/)
+    assert.match(told.text, /While n3 was offline/)
 
     const file = join(dir, 'backup')
     const copied = await balsa('backup', file, '--data', nodes.dataOf('n3'))

@@ -12,8 +12,8 @@ describe('progress', () => {
     // More than was estimated is no mistake.
     progress.at(12_000_000, 2345)
     progress[Symbol.dispose]()
-    assert.match(terminal.text, /Restoring █*░+ 0 %/)
-    assert.match(terminal.text, /100 % 2,345 keys, 12 MB/)
+    assert.match(terminal.text, /Restoring █*░+ 0%/)
+    assert.match(terminal.text, /100% 2,345 keys, 12 MB/)
     assert.ok(
       terminal.text.endsWith('\u001b[?25h') || terminal.text.includes('\u001b[?25h'),
       'the cursor is back',

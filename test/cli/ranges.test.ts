@@ -60,7 +60,7 @@ describe('ranges on the command line', () => {
     assert.equal((await balsa('transaction', '{', ...to)).exitCode, 2)
     const mixed = await balsa('transaction', '{"then":[{"delete":{"prefix":"jobs/"},"limit":1}]}', ...to)
     assert.deepEqual([mixed.exitCode, (await balsa('count', 'jobs/', ...to)).text], [2, '1501\n'])
-    assert.match(mixed.errors, /`limit` does not go with `delete`/)
+    assert.match(mixed.errors, /`limit` cannot be used with `delete`/)
     assert.equal((await balsa('delete', '--prefix', 'lo', ...to)).text, 'deleted 1 (revision 4)\n')
     assert.equal((await balsa('delete', '--prefix', 'lo', ...to)).exitCode, 1)
     assert.equal((await balsa('delete', ...to)).exitCode, 2)

@@ -47,7 +47,7 @@ function records(text: string): Record<string, unknown>[] {
 
 describe('balsa serve', () => {
   for (const signal of ['SIGTERM', 'SIGINT']) {
-    it(`runs a node with its configuration and stops it cleanly at ${signal}`, async () => {
+    it(`runs a node with its configuration and stops it cleanly on ${signal}`, async () => {
       const node = fakeNode()
       const world = fakeWorld({ startNode: node.startNode, env: { BALSA_HEARTBEAT_MS: '50' } })
       const peers = 'n1=127.0.0.1:1,n2=127.0.0.1:2'
@@ -61,7 +61,7 @@ describe('balsa serve', () => {
       const log = records(world.stdout.text)
       assert.deepEqual(
         log.map(({ msg }) => msg),
-        ['the node is up', 'the node stops', 'the node has stopped'],
+        ['the node is up', 'the node is stopping', 'the node has stopped'],
       )
       assert.equal(log[0]!.node, 'n2')
       assert.equal(log[0]!.clientAddress, '127.0.0.1:4242')
@@ -82,7 +82,7 @@ describe('balsa serve', () => {
     const exit = world.run('serve', '--drain-ms', '600000')
     await world.stdout.waitFor(/the node is up/)
     world.signals.emit('SIGTERM')
-    await world.stdout.waitFor(/"drainMs":600000,"msg":"the node stops"/)
+    await world.stdout.waitFor(/"drainMs":600000,"msg":"the node is stopping"/)
     // npm passes a signal on that the node may have got, too.
     world.signals.emit('SIGTERM')
     assert.equal(told, 1)
@@ -126,7 +126,7 @@ describe('balsa serve', () => {
       },
     })
     assert.equal(await world.run('serve'), 0)
-    assert.match(world.stdout.text, /the node is not started/)
+    assert.match(world.stdout.text, /startup was interrupted/)
   })
 
   it('exits with the code of what stopped the node, and says it in the log and on standard error', async () => {
@@ -155,7 +155,7 @@ describe('balsa serve', () => {
     const world = fakeWorld()
     const args = ['serve', '--listen', 'x', '--peers', 'a=h:1', '--peers', 'b=h:1', '--election-ms', 'y']
     assert.equal(await world.run(...args), 2)
-    assert.match(world.stderr.text, /3 problems:\n.*--listen: [^]*--peers is given 2 times[^]*--election-ms/)
+    assert.match(world.stderr.text, /3 problems:\n.*--listen: [^]*--peers was specified 2 times[^]*--election-ms/)
   })
 
   it('makes no new node n1 of one that BALSA_NODE_ID calls otherwise, but goes on with an old one', async () => {
@@ -200,10 +200,10 @@ describe('balsa serve', () => {
     await writeFile(path, '{"id": ')
     const broken = fakeWorld()
     assert.equal(await broken.run('serve', '--config', path), 2)
-    assert.match(broken.stderr.text, /balsa\.json is not JSON/)
+    assert.match(broken.stderr.text, /balsa\.json is not valid JSON/)
     const spoilt = fakeWorld({ env: { BALSA_CONFIG: `${path}\r` } })
     assert.equal(await spoilt.run('serve'), 2)
-    assert.match(spoilt.stderr.text, /name of the configuration file has an invisible carriage return/)
+    assert.match(spoilt.stderr.text, /configuration file name contains an invisible carriage return/)
     const missing = fakeWorld()
     assert.equal(await missing.run('serve', '--config', join(dir, 'none.json')), 2)
     assert.match(missing.stderr.text, /cannot be read: no such file or directory.*Check --config/)

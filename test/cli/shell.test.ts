@@ -36,8 +36,8 @@ describe('the words of a line', () => {
   }
 
   it('are refused where a quote is open or nothing is escaped', () => {
-    assert.throws(() => splitWords('put a "b'), new UsageError('the " in column 7 is not closed'))
-    assert.throws(() => splitWords("put 'a"), /the ' in column 5/)
+    assert.throws(() => splitWords('put a "b'), new UsageError('unterminated " in column 7'))
+    assert.throws(() => splitWords("put 'a"), /unterminated ' in column 5/)
     assert.throws(() => splitWords('put a\\'), /ends in a backslash/)
   })
 })
@@ -80,7 +80,7 @@ describe('balsa shell', () => {
     assert.equal(await world.run('shell'), 1)
     assert.match(
       world.stderr.text,
-      /unknown command 'git'[^]*"a" has no value[^]*which the shell itself reads[^]*not closed[^]*no leader/,
+      /unknown command 'git'[^]*"a" has no value[^]*cannot read standard input in the shell[^]*unterminated[^]*no leader/,
     )
     assert.equal(world.stdout.text, 'OK (revision 1)\n')
   })
@@ -88,7 +88,7 @@ describe('balsa shell', () => {
   it('ends at exit, and knows help', async () => {
     const world = fakeWorld({ methods: store(), stdin: 'help\nexit\nput a 1\n' })
     assert.equal(await world.run('shell'), 0)
-    assert.match(world.stdout.text, /keys:\n +put +set a key[^]*members[^]*ctrl-D/)
+    assert.match(world.stdout.text, /keys:\n +put +set one or more keys[^]*members[^]*Ctrl-D/)
     assert.equal(world.calls.length, 0)
   })
 
@@ -113,7 +113,7 @@ describe('balsa shell', () => {
     const stdin = 'put a 1 --endpoints h:2\nput a 1 --user ada:secret\nput a 1 --endpoints h:1\n'
     const world = fakeWorld({ methods: store(), stdin })
     assert.equal(await world.run('shell', '--endpoints', 'h:1'), 2)
-    assert.equal(world.stderr.text.match(/start another one/g)?.length, 2)
+    assert.equal(world.stderr.text.match(/start a new shell/g)?.length, 2)
     assert.equal(world.calls.length, 1)
   })
 
@@ -168,7 +168,7 @@ describe('balsa shell with a cluster', () => {
     world.signals.emit('SIGINT')
     await shows(/London[^]*balsa> /)
     stdin.write('top\r')
-    await shows(/reads\/s[^]*Press ctrl-C/)
+    await shows(/reads\/s[^]*Press Ctrl-C/)
     world.signals.emit('SIGINT')
     await shows(/reads\/s[^]*balsa> /)
     stdin.write('get "my city"\rexit\r')

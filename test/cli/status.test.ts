@@ -85,7 +85,7 @@ describe('balsa status', () => {
       ['*', 'n2', 'leader', '4', '120', '119', '121', '77', '127.0.0.1:7002', 'serving', '1.2.3'],
       ['', 'n3', '-', '-', '-', '-', '-', '-', '127.0.0.1:7003', 'unreachable', '-'],
     ])
-    assert.match(world.stdout.text, /n2 leads in term 4; 2 of 3 nodes answer\.\n$/)
+    assert.match(world.stdout.text, /n2 is the leader in term 4; 2 of 3 nodes reachable\.\n$/)
   })
 
   it('shows with --disk what the data takes, and what is left', async () => {
@@ -134,7 +134,7 @@ describe('balsa status', () => {
     for (const part of [
       cure,
       'n3: unreachable: connection refused',
-      'start it again',
+      'restart it',
       'Free space',
       '199 B',
       '1.00 TiB',
@@ -157,7 +157,7 @@ describe('balsa status', () => {
   it('exits with 3 where there is no leader, in words and as JSON', async () => {
     const world = fakeWorld(told(leaderless))
     assert.equal(await world.run('status'), 3)
-    assert.match(world.stdout.text, /There is no leader; 1 of 1 nodes answer\./)
+    assert.match(world.stdout.text, /There is no leader; 1 of 1 nodes reachable\./)
     const json = fakeWorld(told(leaderless))
     assert.equal(await json.run('status', '--json'), 3)
     assert.equal((JSON.parse(json.stdout.text) as ClusterStatus).leader, null)
@@ -173,7 +173,7 @@ describe('balsa status', () => {
     const world = fakeWorld(told({ leader: null, term: 0, nodes: [lost('', '127.0.0.1:7001')] }))
     assert.equal(await world.run('status'), 3)
     assert.match(world.stdout.text, /│ \? .*127\.0\.0\.1:7001 .*unreachable/)
-    assert.match(world.stdout.text, /0 of 1 nodes answer/)
+    assert.match(world.stdout.text, /0 of 1 nodes reachable/)
   })
 
   it('waits no longer for a silent node than two seconds, or than --timeout where that is less', async () => {

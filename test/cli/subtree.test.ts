@@ -57,10 +57,10 @@ describe('copy and move', () => {
     const { revision } = await client.putMany([...names, 'ab'].map((name) => [name, name]))
     const stopped = await balsa('move a/ b/', (_, signals) => signals.emit('SIGINT'))
     assert.equal(stopped.exitCode, 130)
-    assert.match(stopped.errors, /moving 2,501 keys in parts/)
+    assert.match(stopped.errors, /moving 2,501 keys in batches/)
     assert.match(
       stopped.errors,
-      /ended by SIGINT .*before that, 2,500 keys were moved.*\n.*Repeat the command/,
+      /interrupted by SIGINT .*before that, 2,500 keys were moved.*\n.*Run the command again/,
     )
     assert.deepEqual(await stored('a'), { 'a/999': 'a/9', ab: 'ab' })
     assert.equal((await balsa('move a/ b/')).text, `moved 1 (revision ${revision + 2})\n`)
@@ -74,7 +74,7 @@ describe('copy and move', () => {
     for (const command of ['copy', 'move']) {
       const refused = await balsa(`${command} --json a/ b/`)
       assert.equal(refused.exitCode, 1)
-      assert.match(refused.errors, /^{"error":{"code":"ALREADY_EXISTS","message":"b\/2 exists already/)
+      assert.match(refused.errors, /^{"error":{"code":"ALREADY_EXISTS","message":"b\/2 already exists/)
       assert.deepEqual(await stored(), entries)
     }
     const moved = await balsa('move a/ b/ --overwrite --json')
@@ -82,14 +82,14 @@ describe('copy and move', () => {
     assert.deepEqual(await stored(), { 'b/1': 'one', 'b/2': 'two', 'b/3': 'own' })
     const again = await balsa('move a/ b/')
     assert.equal(again.exitCode, 1)
-    assert.match(again.errors, /no key begins with a\//)
+    assert.match(again.errors, /no keys with the prefix a\//)
   })
 
   it('take a prefix away, unless a key would be renamed twice', async () => {
     await putAll({ 'a/b/1': 'one', 'a/b/b/2': 'two' })
     const refused = await balsa('move a/b/ a/')
     assert.equal(refused.exitCode, 2)
-    assert.match(refused.errors, /the new name of a\/b\/b\/2 would begin with a\/b\/ again/)
+    assert.match(refused.errors, /the destination key for a\/b\/b\/2 would still start with a\/b\/:/)
     assert.equal((await balsa('move a/b/b/ a/b/')).exitCode, 0)
     assert.equal((await balsa('move a/b/ a/')).exitCode, 0)
     assert.deepEqual(await stored(), { 'a/1': 'one', 'a/2': 'two' })
@@ -106,7 +106,7 @@ describe('copy and move', () => {
     await putAll({ 'a/1': 'one', [long]: 'two' })
     const refused = await balsa('move a/ abc/')
     assert.equal(refused.exitCode, 2)
-    assert.match(refused.errors, /would have 65538 bytes, at most 65536/)
+    assert.match(refused.errors, /would be 65538 bytes long; the maximum is 65536/)
     assert.equal(refused.transactions, 0)
   })
 
@@ -117,7 +117,7 @@ describe('copy and move', () => {
       if (transaction === 2) await client.put('b/3', 'own')
     })
     assert.equal(copied.exitCode, 1)
-    assert.match(copied.errors, /b\/3 exists already, .*before that, 2 keys were copied/)
+    assert.match(copied.errors, /b\/3 already exists .*before that, 2 keys were copied/)
     assert.deepEqual(await stored('b/'), { 'b/1': '111', 'b/2': '222', 'b/3': 'own' })
     assert.equal((await balsa('copy a/ b/ --overwrite', () => client.put('a/3', 'late'))).exitCode, 0)
     assert.deepEqual(await stored(), {
@@ -139,7 +139,7 @@ describe('copy and move', () => {
     })
     assert.equal(moved.transactions, 3)
     assert.match(moved.text, /^moved 2 \(/)
-    assert.match(moved.errors, /others created 1 key below a\/ meanwhile: not moved/)
+    assert.match(moved.errors, /not moved: 1 key created under a\/ during the move/)
     assert.deepEqual(await stored(), { 'a/4': 'fou', 'b/1': 'new', 'b/3': 'thr' })
   })
 
@@ -157,17 +157,17 @@ describe('copy and move', () => {
     await putAll({ 'a/1': 'one' })
     const busy = await balsa('move a/ b/ --timeout 100ms', () => client.put('a/1', 'new'))
     assert.equal(busy.exitCode, 3)
-    assert.match(busy.errors, /others change the keys from a\/1 on faster than .*\nNothing was changed/)
+    assert.match(busy.errors, /the keys starting at a\/1 are being modified faster than .*\nNothing was changed/)
     assert.deepEqual(await stored(), { 'a/1': 'new' })
   })
 
   const refused: [string, RegExp][] = [
     ['move a/ a/', /are the same/],
-    ['copy a/ a/b/', /TO begins with FROM/],
+    ['copy a/ a/b/', /TO must not start with FROM/],
     ['move  a/', /must not be empty/],
     ['move a/ ', /must not be empty/],
-    ['copy --hex a/ 00', /"a\/" is not hex/],
-    ['move a/ --overwrite b/', /--overwrite can be an option or a key/],
+    ['copy --hex a/ 00', /"a\/" is not valid hex/],
+    ['move a/ --overwrite b/', /--overwrite could be either an option or a key/],
     ['rename a/ b/', /use `balsa move`/],
   ]
   for (const [line, message] of refused)

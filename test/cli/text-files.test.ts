@@ -114,7 +114,7 @@ describe('standard input and files', () => {
     }
     for (const [stdin, message] of [
       [latin1(text), /standard input: line 1 is not UTF-8/],
-      ['{"then":[\n{"put":"\\ud83d","value":"1"}]}', /line 2 has \\ud83d, half of a surrogate pair/],
+      ['{"then":[\n{"put":"\\ud83d","value":"1"}]}', /line 2 contains \\ud83d, an unpaired surrogate/],
     ] as const) {
       const world = fakeWorld({ methods, stdin })
       assert.equal(await world.run('transaction', '-'), 2)
@@ -175,7 +175,7 @@ describe('standard input and files', () => {
     }
     for (const [content, message] of [
       [latin1('{\n"clusterName": "caf\u00e9"}'), /saved-\d+: line 2 is not UTF-8.*Check --config/],
-      ['{"clusterName":\n"\\ud83d"}', /saved-\d+: line 2 has \\ud83d, half of a surrogate pair/],
+      ['{"clusterName":\n"\\ud83d"}', /saved-\d+: line 2 contains \\ud83d, an unpaired surrogate/],
     ] as const) {
       const world = fakeWorld()
       assert.equal(await world.run('serve', '--config', await saved(content)), 2)

@@ -26,12 +26,12 @@ describe('times as people write them, in Berlin', () => {
 
   it('refuses what is not exactly one instant', () => {
     for (const text of ['', '5', '25:00', '12/24/2026', 'utc'])
-      assert.throws(() => parseTime(text, now), /Give an age/)
+      assert.throws(() => parseTime(text, now), /Expected an age/)
     for (const text of ['3M', '1w 3M ago']) assert.throws(() => parseTime(text, now), /minutes or months/)
     for (const text of ['2026-12-24-10:31', '2026-12-24-1031', 'yesterday-10', '2026-12-24+10:31'])
       assert.throws(() => parseTime(text, now), /time of day or a time zone/)
-    assert.throws(() => parseTime('17:00-18:00', now), /Give an age/)
-    assert.throws(() => parseTime('2026-02-30', now), /no day/)
+    assert.throws(() => parseTime('17:00-18:00', now), /Expected an age/)
+    assert.throws(() => parseTime('2026-02-30', now), /not a valid date/)
     assert.throws(() => parseTime('2026-03-29 02:30', now), /skipped/)
     assert.throws(() => parseTime('2026-10-25 02:30', now), /twice.*\+02:00 or \+01:00/)
   })

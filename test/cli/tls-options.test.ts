@@ -38,6 +38,6 @@ describe('the options for certificates', () => {
     )
     const wrong = fakeWorld()
     assert.equal(await wrong.run('health', '--tls-ca', fileURLToPath(import.meta.url)), 2)
-    assert.match(wrong.stderr.text, /^balsa: --tls-ca .*tls-options\.test\.ts cannot be used: it has no line/)
+    assert.match(wrong.stderr.text, /^balsa: --tls-ca .*tls-options\.test\.ts cannot be used: it has no -----BEGIN/)
   })
 })

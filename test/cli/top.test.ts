@@ -44,7 +44,7 @@ describe('balsa top', () => {
   })
 
   for (const end of ['q', '\u0003', 'SIGTERM'])
-    it(`escapes what nodes say, and restores the terminal after ${JSON.stringify(end)}`, async () => {
+    it(`escapes text from nodes, and restores the terminal after ${JSON.stringify(end)}`, async () => {
       const modes: boolean[] = []
       const stdin = Object.assign(new PassThrough(), {
         isTTY: true,

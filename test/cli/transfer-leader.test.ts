@@ -9,7 +9,7 @@ describe('balsa transfer-leader', () => {
   it('says who leads now', async () => {
     const world = fakeWorld({ methods })
     assert.equal(await world.run('transfer-leader', 'n2'), 0)
-    assert.equal(world.stdout.text, 'n2 leads in term 4\n')
+    assert.equal(world.stdout.text, 'n2 is the leader in term 4\n')
     assert.equal(await world.run('transfer-leader', '--json'), 0)
     assert.match(world.stdout.text, /{"leader":"n2","term":4}\n$/)
     assert.deepEqual(world.calls, [

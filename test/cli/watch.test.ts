@@ -58,6 +58,6 @@ describe('balsa watch', () => {
     await until('it to run', () => stopped.signals.listenerCount('SIGTERM') > 0)
     stopped.signals.emit('SIGTERM')
     assert.equal(await running, 128 + 15)
-    assert.match(stopped.stderr.text, /SIGTERM; go on with --from-revision 5/)
+    assert.match(stopped.stderr.text, /SIGTERM; resume with --from-revision 5/)
   })
 })

@@ -14,26 +14,26 @@ describe('arguments', () => {
     Array.from({ length: count }, (_, index) => [`k${index}`, new Uint8Array(size)] as const)
 
   const wrong: [string, () => Promise<unknown>, RegExp][] = [
-    ['an empty key', () => client.put('', 'v'), /at least one byte/],
+    ['an empty key', () => client.put('', 'v'), /key must not be empty/],
     [
       'a key above 64 KiB',
       () => client.put('k'.repeat(65_537), 'v'),
-      /at most 65536 bytes, this one has 65537/,
+      /65537 bytes, the maximum is 65536/,
     ],
-    ['a key whose UTF-8 is above 64 KiB', () => client.put('ü'.repeat(32_769), 'v'), /this one has 65538/],
+    ['a key whose UTF-8 is above 64 KiB', () => client.put('ü'.repeat(32_769), 'v'), /too large: 65538 bytes/],
     [
       'a key above 4 MiB that is looked for',
       () => client.get('k'.repeat(4 * MEBIBYTE + 1)),
-      /at most 4194304/,
+      /the maximum is 4194304/,
     ],
     ['a key that is a number', () => client.get(5 as never), /string or a Uint8Array, not number/],
     ['a key that is null', () => client.delete(null as never), /not null/],
     [
       'a key with half of a surrogate pair',
       () => client.put('k\ud83d', 'v'),
-      /^put "k\\ud83d": .* surrogate pair/,
+      /^put "k\\ud83d": .* unpaired surrogate/,
     ],
-    ['a value with half of one', () => client.cas('k', { absent: true }, '\ude00'), /a value has half/],
+    ['a value with half of one', () => client.cas('k', { absent: true }, '\ude00'), /a value contains an unpaired surrogate/],
     [
       'an ArrayBuffer',
       () => client.put('k', new ArrayBuffer(1) as never),
@@ -53,21 +53,21 @@ describe('arguments', () => {
     [
       'a time that is text',
       () => client.put('k', 'v', { ttlMs: '5' as never }),
-      /whole number from 1, not '5'/,
+      /positive integer, not '5'/,
     ],
     [
       'an option that there is not',
       () => client.put('k', 'v', { ttl: 5 } as never),
-      /unknown option ttl; the options are/,
+      /unknown option ttl; valid options are/,
     ],
     [
       'a lease that is a number',
       () => client.put('k', 'v', { leaseId: 7 } as never),
-      /the id of a lease, not 7/,
+      /a lease id, not 7/,
     ],
-    ['a lease of 64 bits', () => client.put('k', 'v', { leaseId: `${2n ** 63n}` }), /the id of a lease, not/],
-    ['two leases', () => client.put('k', 'v', { leaseId: '7', ttlMs: 5 }), /not both/],
-    ['a lease without time', () => client.lease({ ttlMs: 0 }), /ttlMs must be a whole number from 1/],
+    ['a lease of 64 bits', () => client.put('k', 'v', { leaseId: `${2n ** 63n}` }), /a lease id, not/],
+    ['two leases', () => client.put('k', 'v', { leaseId: '7', ttlMs: 5 }), /cannot be combined/],
+    ['a lease without time', () => client.lease({ ttlMs: 0 }), /ttlMs must be a positive integer/],
     [
       'an option of reads for a write',
       () => client.delete('k', { revision: 5 } as never),
@@ -84,15 +84,15 @@ describe('arguments', () => {
       () => client.get('k', { signal: new AbortController() as never }),
       /an AbortSignal/,
     ],
-    ['a read without keys', () => client.read([]), /^read: no key is given/],
+    ['a read without keys', () => client.read([]), /^read: at least one key is required/],
     [
       'a value above 1.5 MiB',
       () => client.put('k', new Uint8Array(1.5 * MEBIBYTE + 1)),
-      /at most 1572864 bytes/,
+      /bytes, the maximum is 1572864/,
     ],
     ['a value that is missing', () => client.put('k', undefined as never), /not undefined/],
-    ['a request above 4 MiB', () => client.putMany(many(4, MEBIBYTE)), /at most 4194304 bytes/],
-    ['keys above 4 MiB', () => client.getMany(Array<string>(1024).fill('k'.repeat(4096))), /at most 4194304/],
+    ['a request above 4 MiB', () => client.putMany(many(4, MEBIBYTE)), /bytes, the maximum is 4194304/],
+    ['keys above 4 MiB', () => client.getMany(Array<string>(1024).fill('k'.repeat(4096))), /the maximum is 4194304/],
     [
       'more keys than a request may have',
       () => client.getMany(Array<string>(10_001).fill('k')),
@@ -104,7 +104,7 @@ describe('arguments', () => {
       () => client.putMany(Promise.resolve([]) as never),
       /^putMany: expected an array/,
     ],
-    ['something else than pairs', () => client.putMany([['k']] as never), /pairs/],
+    ['something else than pairs', () => client.putMany([['k']] as never), /must be a \[key, value\] pair/],
     [
       'the same key twice, however it is written',
       () =>
@@ -121,9 +121,9 @@ describe('arguments', () => {
     ['two conditions', () => client.cas('k', { value: 'v', absent: true } as never, 'w'), /exactly one/],
     ['a condition that is no object', () => client.cas('k', undefined as never, 'v'), /expected a condition/],
     ['absent: false', () => client.cas('k', { absent: false as never }, 'v'), /absent must be true/],
-    ['modRevision 0', () => client.cas('k', { modRevision: 0 }, 'v'), /from 1, not 0/],
-    ['modRevision above 2^53 - 1', () => client.cas('k', { modRevision: 2 ** 53 }, 'v'), /from 1/],
-    ['a time-out of 0', () => client.get('k', { timeoutMs: 0 }), /above 0/],
+    ['modRevision 0', () => client.cas('k', { modRevision: 0 }, 'v'), /positive integer, not 0/],
+    ['modRevision above 2^53 - 1', () => client.cas('k', { modRevision: 2 ** 53 }, 'v'), /positive integer/],
+    ['a time-out of 0', () => client.get('k', { timeoutMs: 0 }), /must be a positive number/],
     ['a time-out of NaN', () => client.put('k', 'v', { timeoutMs: NaN }), /not NaN/],
     ['an infinite time-out', () => client.put('k', 'v', { timeoutMs: Infinity }), /at most 2147483647/],
     ['a time-out in words', () => client.status({ timeoutMs: '5s' as never }), /not '5s'/],
@@ -143,7 +143,7 @@ describe('arguments', () => {
 
   it('refuses settings that there are not', () => {
     const endpoints = ['a:1']
-    assert.throws(() => new BalsaClient(undefined as never), /endpoints must be an array/)
+    assert.throws(() => new BalsaClient(undefined as never), /endpoints must be a non-empty array/)
     assert.throws(() => new BalsaClient({ endpoints, timeout: 5 } as never), /unknown option timeout/)
     assert.throws(
       () => new BalsaClient({ endpoints, limits: { maxKeybytes: 5 } } as never),
@@ -169,12 +169,12 @@ describe('arguments', () => {
     const cluster = new FakeCluster()
     const limits = { maxKeyBytes: 2, maxValueBytes: 2 * MEBIBYTE }
     const client = cluster.client({ limits })
-    await assert.rejects(client.put('key', 'v'), /at most 2 bytes, this one has 3/)
+    await assert.rejects(client.put('key', 'v'), /3 bytes, the maximum is 2/)
     const put = new Outcome<unknown>(client.put('k', new Uint8Array(2 * MEBIBYTE)))
     await cluster.clock.advance(50)
     assert.ok(put.value, put.error?.message)
     for (const maxKeyBytes of [0, 1.5, NaN, '5' as never]) {
-      assert.throws(() => cluster.client({ limits: { maxKeyBytes } }), /maxKeyBytes must be a whole number/)
+      assert.throws(() => cluster.client({ limits: { maxKeyBytes } }), /maxKeyBytes must be an integer/)
     }
   })
 
@@ -190,7 +190,7 @@ describe('arguments', () => {
         ['b', half],
       ]),
     ]) {
-      await assert.rejects(call, /at most 4194304 bytes, this one has about 4194[34]\d\d: split it/)
+      await assert.rejects(call, /about 4194[34]\d\d bytes, the maximum is 4194304; split it/)
     }
     assert.deepEqual(cluster.dials, [])
   })
@@ -202,7 +202,7 @@ describe('arguments', () => {
       cluster.client({ limits: { [name]: most } })
       assert.throws(
         () => cluster.client({ limits: { [name]: most + 1 } }),
-        /from 1 to 13631488, not 13631489/,
+        /from 1 to 13631488 \(bytes\), not 13631489/,
       )
     }
   })

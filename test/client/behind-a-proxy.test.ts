@@ -36,9 +36,9 @@ function errorOf(call: Promise<unknown>): Promise<BalsaError> {
 
 /** Answers that no further try would change: what the proxy says, the code of the error, the exit code of a command, and a part of the message. */
 const FINAL: readonly (readonly [string, OwnAnswer, ErrorCode, number, RegExp])[] = [
-  ['a login that is missing', http(401), 'UNAUTHENTICATED', 3, /HTTP status 401 \(Unauthorized\): .*login/],
+  ['a login that is missing', http(401), 'UNAUTHENTICATED', 3, /HTTP status 401 \(Unauthorized\): .*authentication/],
   ['a rule', http(403), 'PERMISSION_DENIED', 3, /HTTP status 403 \(Forbidden\)/],
-  ['a route that is missing', http(404), 'INVALID_ARGUMENT', 2, /HTTP status 404 \(Not Found\): .*correct/],
+  ['a route that is missing', http(404), 'INVALID_ARGUMENT', 2, /HTTP status 404 \(Not Found\): .*check the address/],
   ['a limit', http(413), 'INVALID_ARGUMENT', 2, /HTTP status 413 \(Content Too Large\): .*raise its limit/],
   ['a status without a name', http(418), 'INVALID_ARGUMENT', 2, /HTTP status 418: /],
   [
@@ -46,9 +46,9 @@ const FINAL: readonly (readonly [string, OwnAnswer, ErrorCode, number, RegExp])[
     http(302, { location: 'https://login.test/?a=\u00e9' }),
     'INVALID_ARGUMENT',
     2,
-    /HTTP status 302: a redirection to https:\/\/login\.test\/\?a=\?+,/,
+    /HTTP status 302: redirected to https:\/\/login\.test\/\?a=\?+,/,
   ],
-  ['a page', http(200), 'INVALID_ARGUMENT', 2, /a page \(text\/html\) instead of gRPC/],
+  ['a page', http(200), 'INVALID_ARGUMENT', 2, /a web page \(text\/html\) instead of gRPC/],
   [
     'an error of gRPC',
     {
@@ -75,7 +75,7 @@ describe('a client behind a proxy', () => {
   after(() => node.stop())
 
   for (const [name, answer, code, exitCode, message] of FINAL) {
-    it(`gives up at once if the proxy refuses because of ${name}`, async () => {
+    it(`fails immediately if the proxy refuses because of ${name}`, async () => {
       await using proxy = await MockProxy.start(undefined, () => answer)
       await using client = new BalsaClient({ endpoints: [proxy.address], timeoutMs: LONG_MS })
       const watch = client.watch({ key: 'k' }, { fromRevision: 1 })
@@ -103,7 +103,7 @@ describe('a client behind a proxy', () => {
   }
 
   for (const code of [408, 429, 500, 502, 503, 504, 520]) {
-    it(`tries again after the HTTP status ${code}`, async () => {
+    it(`retries after HTTP status ${code}`, async () => {
       await using proxy = await MockProxy.start(node.clientAddress, () =>
         proxy.asked.length < 4 ? http(code) : undefined,
       )
@@ -169,7 +169,7 @@ describe('a client behind a proxy', () => {
     for (let i = 0; i < 4; i++) await client.put(`limited/${i}`, Buffer.alloc(40_000))
     const error = await large
     assert.deepEqual([error.code, error.outcomeUnknown], ['OUTCOME_UNKNOWN', true])
-    assert.match(error.message, /perhaps because a proxy limits the size of requests/)
+    assert.match(error.message, /possibly because a proxy limits the request size/)
     assert.equal(await client.count({ prefix: 'limited/' }), 4)
   })
 
@@ -177,10 +177,10 @@ describe('a client behind a proxy', () => {
     readFileSync(new URL(`../support/tls/${name}.pem`, import.meta.url)),
   )
   for (const [name, scheme, server, message] of [
-    ['', '', createServer(), /HTTP\/1\.1 \(status 400\) instead of gRPC: turn on HTTP\/2/],
-    [', by TLS', 'https://', createSecureServer({ cert, key }), /has no HTTP\/2: turn it on/],
+    ['', '', createServer(), /HTTP\/1\.1 \(status 400\) instead of gRPC: enable HTTP\/2/],
+    [', by TLS', 'https://', createSecureServer({ cert, key }), /does not support HTTP\/2: enable it/],
   ] as const) {
-    it(`tells a server that speaks only HTTP/1.1${name}`, async () => {
+    it(`detects a server that speaks only HTTP/1.1${name}`, async () => {
       server.listen(0, '127.0.0.1')
       await once(server, 'listening')
       const endpoint = `${scheme}localhost:${(server.address() as AddressInfo).port}`

@@ -68,7 +68,7 @@ describe('a call to a node that never responds', () => {
   after(() => server.close())
 
   for (const [name, call] of Object.entries(CALLS)) {
-    it(`ends by the signal or timeoutMs of ${name}`, async () => {
+    it(`honors the signal and timeoutMs of ${name}`, async () => {
       await using client = new BalsaClient({ endpoints: [endpoint], timeoutMs: 3_600_000 })
       await assert.rejects(call(client, { signal: AbortSignal.abort() }), { code: 'ABORTED' })
 

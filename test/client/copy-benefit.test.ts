@@ -10,7 +10,7 @@ function measure(benefit: CopyBenefit, clock: ManualClock, writes: number, doneM
     clock.spend(doneMs)
     benefit.done(id)
     clock.spend(20 - doneMs)
-    benefit.answered(id)
+    benefit.responded(id)
     // Past the pause between two that are measured.
     clock.spend(100)
   }
@@ -21,7 +21,7 @@ function copiesAll(benefit: CopyBenefit, clock: ManualClock): boolean {
   benefit.sent(1000)
   const result = benefit.worthwhile
   clock.spend(1)
-  benefit.answered(1000)
+  benefit.responded(1000)
   return result
 }
 
@@ -44,7 +44,7 @@ describe('copies of fast writes', () => {
     for (let id = 1; id <= 50; id++) {
       benefit.sent(id)
       clock.spend(10)
-      benefit.answered(id)
+      benefit.responded(id)
       benefit.done(id)
     }
     assert.equal(benefit.worthwhile, false)

@@ -118,7 +118,7 @@ describe('a client of a live node', () => {
     it('grants no permission, which would be for keys outside of it', async () => {
       await client.changeRights({ action: 'addRole', role: 'team' })
       const change = { action: 'grantPermission', role: 'team', range: { prefix: '' }, read: true } as const
-      await assert.rejects(client.namespace('team/').changeRights(change), /names whole keys/)
+      await assert.rejects(client.namespace('team/').changeRights(change), /apply to full keys/)
       assert.deepEqual(
         (await client.rights()).roles.flatMap(({ permissions }) => permissions),
         [],
@@ -127,9 +127,9 @@ describe('a client of a live node', () => {
 
     it('refuses an empty prefix or key, and a key that is too long with the prefix', async () => {
       for (const prefix of ['', undefined, 7])
-        assert.throws(() => client.namespace(prefix as never), /the prefix of a namespace/)
+        assert.throws(() => client.namespace(prefix as never), /namespace prefix must/)
       await assert.rejects(client.namespace('a').put('', ''), INVALID)
-      await assert.rejects(client.namespace('a').put('k'.repeat(65_536), ''), /this one has 65537/)
+      await assert.rejects(client.namespace('a').put('k'.repeat(65_536), ''), /too large: 65537 bytes/)
     })
   })
 
@@ -236,7 +236,7 @@ describe('a client of a live node', () => {
       Promise.all(['missing', 'different', 'same'].map((key) => holds(condition(key))))
     assert.deepEqual(await all((key) => ({ key, notValue: 'same' })), [true, true, false])
     assert.deepEqual(await all((key) => ({ key, value: 'same', is: '!=' })), [false, true, false])
-    await assert.rejects(holds({ key: 'a', notValue: '', is: '<' } as never), /without `is`/)
+    await assert.rejects(holds({ key: 'a', notValue: '', is: '<' } as never), /cannot be combined with `is`/)
   })
 
   it('gets nothing into the log that an older node cannot read', async () => {

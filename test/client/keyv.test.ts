@@ -20,7 +20,7 @@ describe('a Keyv adapter', () => {
     ]) {
       const store = adapter()
       attach(store, first)
-      assert.throws(() => attach(store, second), /give each Keyv its own/)
+      assert.throws(() => attach(store, second), /new KeyvBalsa\(client\) for each Keyv/)
       assert.equal(store.namespace, first)
     }
   })

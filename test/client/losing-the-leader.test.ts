@@ -86,7 +86,7 @@ describe('losing the leader', () => {
     ['is quick', 600],
     ['takes as long as between data centres', 3700],
   ] as const) {
-    it(`is served within 300 ms of the election of another leader where that ${what}`, async () => {
+    it(`is served within 300 ms of a new leader's election when the old one ${what}`, async () => {
       const { cluster, clock, client, n1, n2 } = await warmCluster(10_000)
       n1.silent = true
       for (const node of cluster.members) node.forwardsSilence = true

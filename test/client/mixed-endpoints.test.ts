@@ -21,7 +21,7 @@ const served = ({ requests }: FakeNode): boolean => requests.length > 0
 
 describe('a new client whose endpoints lead to several clusters', () => {
   for (const start of [0, 0.4, 0.8]) {
-    it(`works with the one to which most of them lead, wherever it begins (${start})`, async () => {
+    it(`uses the cluster with most of the endpoints, wherever it starts (${start})`, async () => {
       const cluster = clusterOf({ 'a:1': 'other', 'b:1': 'own', 'c:1': 'own' })
       const put = new Outcome(cluster.client({}, () => start).put('k', 'v'))
       await cluster.clock.advance(1000)
@@ -45,7 +45,7 @@ describe('a new client whose endpoints lead to several clusters', () => {
       assert.ok(error instanceof WrongClusterError)
       assert.match(
         error.message,
-        /the endpoints lead to different clusters \(a:1 \/ b:1\): give those of one/,
+        /the endpoints belong to different clusters \(a:1 \/ b:1\): specify only one/,
       )
     }
     assert.ok(!cluster.members.some(served))

@@ -66,7 +66,7 @@ describe('the events of a client', () => {
       'connected',
       'disconnected',
       'connected',
-      'the leader has changed',
+      'leader changed',
       'disconnected',
     ])
   })
@@ -202,10 +202,10 @@ describe('hooks', () => {
     await Promise.all([client.put('k', 'v'), clock.advance(20)])
     assert.equal(events.length, 2)
     assert.deepEqual(lines, [
-      'the hook onStart failed',
+      'the onStart hook failed',
       'connected',
       'a listener for connect failed',
-      'the hook onEnd failed',
+      'the onEnd hook failed',
     ])
   })
 
@@ -217,7 +217,7 @@ describe('hooks', () => {
     }
     assert.deepEqual(
       warn.mock.calls.map((call) => call.arguments[0]),
-      ['Balsa: the hook onEnd failed', 'Balsa: the logger failed'],
+      ['Balsa: the onEnd hook failed', 'Balsa: the logger failed'],
     )
   })
 

@@ -97,6 +97,6 @@ describe('openTelemetry', () => {
 
   it('says what it takes', () => {
     for (const wrong of [undefined, otel.trace])
-      assert.throws(() => openTelemetry(wrong as never), /takes the module @opentelemetry\/api/)
+      assert.throws(() => openTelemetry(wrong as never), /requires the @opentelemetry\/api module/)
   })
 })

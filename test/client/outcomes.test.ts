@@ -54,7 +54,7 @@ describe('the outcome of a call', () => {
     for (const { error } of [put, get]) {
       assert.ok(error instanceof UnavailableError)
       assert.equal(error.outcomeUnknown, false)
-      assert.match(error.message, /knows no leader/)
+      assert.match(error.message, /does not know of a leader/)
     }
   })
 
@@ -71,7 +71,7 @@ describe('the outcome of a call', () => {
   })
 
   for (const code of ['UNAVAILABLE', 'TIMEOUT', 'OUTCOME_UNKNOWN', 'RESOURCE_EXHAUSTED'] as const) {
-    it(`sticks at unknown once a try failed with ${code} and without NOT_EXECUTED`, async () => {
+    it(`stays unknown once an attempt failed with ${code} and without NOT_EXECUTED`, async () => {
       const { clock, client, n1 } = await warmCluster(400)
       let tries = 0
       n1.handler = () => error(++tries === 1 ? code : 'UNAVAILABLE', { notExecuted: tries > 1 })
@@ -92,7 +92,7 @@ describe('the outcome of a call', () => {
     n1.breakStreams()
     await clock.advance(1100)
     assert.ok(put.error instanceof OutcomeUnknownError)
-    assert.match(put.error.message, /knows no leader/)
+    assert.match(put.error.message, /does not know of a leader/)
   })
 
   it('sticks at unknown where a later try is refused for good', async () => {
@@ -108,7 +108,7 @@ describe('the outcome of a call', () => {
   })
 
   for (const code of ['INVALID_ARGUMENT', 'COMPACTED', 'DAMAGED'] as const) {
-    it(`ends at once with ${code}`, async () => {
+    it(`fails immediately with ${code}`, async () => {
       const { clock, client, n1 } = await warmCluster()
       n1.handler = () => error(code, { notExecuted: true })
       const put = new Outcome(client.put('k', 'v'))
@@ -202,11 +202,11 @@ describe('the error of a call', () => {
       return undefined
     }
     const calls: [RegExp, () => Promise<unknown>][] = [
-      [/^put "k": no answer within 500 ms/, () => client.put('k', 'v')],
-      [/^getMany "a" and 2 more: no answer/, () => client.getMany(['a', 'b', 'c'])],
-      [/^putMany "a": no answer/, () => client.putMany([['a', '1']])],
-      [/^compact 7: no answer/, () => client.compact(7)],
-      [/^get "": a key has at least one byte/, () => client.get('')],
+      [/^put "k": no response within 500 ms/, () => client.put('k', 'v')],
+      [/^getMany "a" and 2 more: no response/, () => client.getMany(['a', 'b', 'c'])],
+      [/^putMany "a": no response/, () => client.putMany([['a', '1']])],
+      [/^compact 7: no response/, () => client.compact(7)],
+      [/^get "": the key must not be empty/, () => client.get('')],
       [/^delete: a key must be/, () => client.delete(undefined as never)],
     ]
     const outcomes = calls.map(([, call]) => new Outcome(ofCaller(call)))
@@ -232,7 +232,7 @@ describe('the error of a call', () => {
     ]
     for (const [key, text] of shown) {
       await assert.rejects(client.put(key, 'vv'), {
-        message: `put ${text}: a value has at most 1 bytes, this one has 2`,
+        message: `put ${text}: value too large: 2 bytes, the maximum is 1`,
       })
     }
   })

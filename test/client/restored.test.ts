@@ -143,7 +143,7 @@ describe('a client whose cluster is restored', () => {
     const put = new Outcome(client.put('k', 'lost', { timeoutMs: 3000 }))
     await serveWatches(cluster, 3100)
     assert.ok(put.error instanceof UnavailableError)
-    assert.match(put.error.message, /has the data from before the cluster was restored/)
+    assert.match(put.error.message, /has data from before the cluster was restored/)
     assert.equal(watch.isOver, false)
     assert.ok([...old.values()].every(({ requests }) => requests.length === 0))
     // The new nodes come back, too.
@@ -193,7 +193,7 @@ describe('a client whose addresses lead to an unrelated cluster', () => {
     await serveWatches(cluster, 1300)
     for (const { error } of [put, watch, mirror, told]) {
       assert.ok(error instanceof WrongClusterError)
-      assert.match(error.message, /^(\w+( "k")?: )?another cluster .* answers at a:1, b:1/)
+      assert.match(error.message, /^(\w+( "k")?: )?the cluster at a:1, b:1 is not the one/)
     }
     assert.ok(next.members.every(({ requests }) => requests.length === 0))
     const later = new Outcome(client.get('k'))

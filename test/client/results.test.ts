@@ -27,6 +27,6 @@ describe('an entry', () => {
 
   it('has its value as JSON, or says which one is none', () => {
     assert.deepEqual(entry('a', '{"n":[1]}').json<{ n: number[] }>().n, [1])
-    assert.throws(() => entry('config/a', '{').json(), /^SyntaxError: the value of "config\/a" is not JSON/)
+    assert.throws(() => entry('config/a', '{').json(), /^SyntaxError: the value of "config\/a" is not valid JSON/)
   })
 })

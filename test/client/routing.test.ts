@@ -116,7 +116,7 @@ describe('following the leader', () => {
     const put = new Outcome(cluster.client({ endpoints: ['a:1'], timeoutMs: 300 }).put('k', 'v'))
     await cluster.clock.advance(310)
     assert.ok(put.error instanceof UnavailableError)
-    assert.match(put.error.message, /a different version of the protocol/)
+    assert.match(put.error.message, /a different protocol version/)
     assert.equal(cluster.n1.requests.length, 0)
   })
 

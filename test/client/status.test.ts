@@ -167,7 +167,7 @@ describe('status', () => {
 
   it('throws where no endpoint is a place to ask, and lists one among others', async () => {
     const cluster = new FakeCluster()
-    const refusal = new InvalidArgumentError('a:2: this is the port for nodes')
+    const refusal = new InvalidArgumentError('a:2: this is the peer port')
     const ask = cluster.status.bind(cluster)
     cluster.status = (endpoint: string) => (endpoint.endsWith(':2') ? Promise.reject(refusal) : ask(endpoint))
     await assert.rejects(clusterStatus(cluster, ['a:2', 'b:2'], 100), refusal)

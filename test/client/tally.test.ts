@@ -56,7 +56,7 @@ describe('a fast write', () => {
     const tally = new Tally()
     tally.add(follower)
     tally.add(follower)
-    tally.renamed()
+    tally.invalidate()
     assert.equal(tally.add(leader), false)
   })
 })

@@ -135,32 +135,32 @@ describe('transactions of the client', () => {
   it('say what is wrong with what they are given', async () => {
     const { ended } = await clusterWith({})
     const wrong: [unknown, RegExp][] = [
-      [undefined, /a transaction is/],
-      [{ then: {} }, /are arrays/],
+      [undefined, /a transaction must be/],
+      [{ then: {} }, /must be arrays/],
       [{ when: [] }, /when/],
-      [{ if: [{ key: 'a' }] }, /a condition has one of/],
-      [{ if: [{ key: 'a', value: 'x', version: 1 }] }, /a condition has one of/],
+      [{ if: [{ key: 'a' }] }, /a condition must have exactly one of/],
+      [{ if: [{ key: 'a', value: 'x', version: 1 }] }, /a condition must have exactly one of/],
       [{ if: [{ key: 'a', value: 'x', is: '==' }] }, /`is` must be/],
       [{ if: [{ key: 'a', version: -1 }] }, /version must be/],
-      [{ if: [{ value: 'x' }] }, /say which keys/],
-      [{ then: [{ delete: { prefix: undefined } }] }, /say which keys/],
-      [{ then: [{ get: 'a', put: 'b' }] }, /an operation has one of/],
+      [{ if: [{ value: 'x' }] }, /specify `key`, `prefix`/],
+      [{ then: [{ delete: { prefix: undefined } }] }, /specify `key`, `prefix`/],
+      [{ then: [{ get: 'a', put: 'b' }] }, /an operation must have exactly one of/],
       [{ then: [{ put: 'a' }] }, /value/],
-      [{ then: [{ delete: { prefix: 'a' }, limit: 1 }] }, /`limit` does not go with `delete`.*only previous/],
+      [{ then: [{ delete: { prefix: 'a' }, limit: 1 }] }, /`limit` cannot be used with `delete`.*only previous/],
       [{ then: [{ delete: { prefix: 'a', limit: 1 } }] }, /limit/],
-      [{ then: [{ put: 'a', value: '', reverse: true }] }, /`reverse` does not go with `put`/],
+      [{ then: [{ put: 'a', value: '', reverse: true }] }, /`reverse` cannot be used with `put`/],
       [
         { then: [{ get: 'a', previous: true }] },
-        /`previous` does not go with `get`, which takes nothing else/,
+        /`previous` cannot be used with `get`, which accepts no other fields/,
       ],
-      [{ then: [{ scan: {}, leaseId: '1' }] }, /`leaseId` does not go with `scan`/],
-      [{ then: [{ transaction: {}, value: 'x' }] }, /`value` does not go with `transaction`/],
+      [{ then: [{ scan: {}, leaseId: '1' }] }, /`leaseId` cannot be used with `scan`/],
+      [{ then: [{ transaction: {}, value: 'x' }] }, /`value` cannot be used with `transaction`/],
       [
         { then: [{ transaction: { else: [{ delete: 'a', value: 'x' }] } }] },
-        /`value` does not go with `delete`/,
+        /`value` cannot be used with `delete`/,
       ],
-      [{ then: [{ delete: 'a', previous: 'no' }] }, /`previous` is true or false, not "no"/],
-      [{ if: [{ key: 'a', exists: true, is: '=' }] }, /without `is`/],
+      [{ then: [{ delete: 'a', previous: 'no' }] }, /`previous` must be true or false, not "no"/],
+      [{ if: [{ key: 'a', exists: true, is: '=' }] }, /cannot be combined with `is`/],
       [{ if: [{ key: 'a', exists: true, limit: 1 }] }, /limit/],
       [{ then: [undefined] }, /./],
     ]
@@ -198,7 +198,7 @@ describe('deleting a range', () => {
     const { ended, text } = await clusterWith(Object.fromEntries(pairs))
     await assert.rejects(
       ended((client) => client.deleteRange({ prefix: 'k' })),
-      /20001 keys, at most 20000/,
+      /20001 keys, but the limit is 20000/,
     )
     assert.equal(text('k0'), '')
     assert.equal((await ended((client) => client.deleteRange({ from: 'k1' }))).deleted, 20_000)
@@ -211,7 +211,7 @@ describe('deleting a range', () => {
     const { revision } = replica.machine
     await assert.rejects(
       ended((client) => client.deleteRange({ prefix: 'k' }, { previous: true })),
-      /the answer could have more than/,
+      /the response could exceed/,
     )
     assert.equal(replica.machine.revision, revision)
     const { deleted, revision: after } = await ended((client) => client.deleteRange({ prefix: 'k' }))
@@ -240,7 +240,7 @@ describe('client.update', () => {
     }
     await assert.rejects(
       ended((client) => client.update('n', overtaken, { timeoutMs: 200 })),
-      { code: 'TIMEOUT', message: /others kept changing the key/ },
+      { code: 'TIMEOUT', message: /the key kept being modified/ },
     )
   })
 

@@ -77,7 +77,7 @@ describe('a cluster of three processes', () => {
 
   it('serves nobody on the port for nodes, and says where to go', async () => {
     const { clientAddress, peerAddress } = leader
-    const words = `this is the port for nodes; clients use ${clientAddress}`
+    const words = `this is the peer port; clients use ${clientAddress}`
     const request = { key: Buffer.from('u'), value: Buffer.from('2') }
     const answer = await callUnary(peerAddress, 'Put', request)
     assert.ok('detail' in answer, JSON.stringify(answer))
@@ -99,10 +99,10 @@ describe('a cluster of three processes', () => {
     }
     await refused('Put', { key: Buffer.alloc(65_537), value: key }, /key has 65537 bytes, at most 65536/)
     await refused('Put', { key, value: Buffer.alloc(1.5 * 2 ** 20 + 1) }, /value has 1572865 bytes/)
-    await refused('Put', { key: Buffer.alloc(0), value: key }, /at least one byte/)
-    await refused('PutMany', { pairs: [] }, /no key/)
+    await refused('Put', { key: Buffer.alloc(0), value: key }, /key must not be empty/)
+    await refused('PutMany', { pairs: [] }, /at least one key is required/)
     const pair = { key, value: key }
-    await refused('PutMany', { pairs: [pair, pair] }, /given twice/)
+    await refused('PutMany', { pairs: [pair, pair] }, /duplicate key/)
     await refused('CompareAndSwap', { key, newValue: key }, /no condition/)
     await refused('Put', { key, value: key, header: { session: '9007199254740992' } }, /53 bits/)
     await refused('Put', { key, value: key, header: { session: 1 } }, /sequence/)
@@ -167,7 +167,7 @@ describe('a cluster of three processes', () => {
     await writer.more(50)
     await writer.stop()
     assert.deepEqual([writer.failed, writer.unknown], [[], []])
-    assert.match(next.log, /handing leadership over(?![^]*this node leads)/)
+    assert.match(next.log, /transferring leadership(?![^]*this node is the leader)/)
     next.start()
     leader = await cluster.leader(term + 1)
     follower = cluster.othersThan(leader.id)[0]!

@@ -48,8 +48,8 @@ describe('a cluster with TLS', () => {
         stream.send(Buffer.from('a Hello'))
       })
     assert.match((await say())!, /this port has TLS/)
-    assert.match((await say({ ca }))!, /none was shown/)
-    assert.match((await say(ann))!, /is one for clients/)
+    assert.match((await say({ ca }))!, /none was presented/)
+    assert.match((await say(ann))!, /a client certificate was presented/)
   })
 
   it('keeps out a member whose certificate is for another one', async () => {
@@ -57,7 +57,7 @@ describe('a cluster with TLS', () => {
     const [impostor, other] = cluster.othersThan(leader.id)
     await impostor!.kill()
     impostor!.start(await certificates.write('impostor', [other!.id, '127.0.0.1']))
-    const words = `says that it is ${impostor!.id}, but its certificate is for impostor, ${other!.id}`
+    const words = `claims to be ${impostor!.id}, but its certificate is for impostor, ${other!.id}`
     await cluster.until('the refusal', () => (impostor!.log.includes(words) ? true : undefined))
     await cluster.client({ nodes: [leader, other!] }).put('still', 'served')
   })

@@ -268,18 +268,18 @@ export function logStoreConformance(name: string, open: () => Promise<LogStoreHo
 
     it('refuses what is not a log', async () => {
       const store = await host.create()
-      await assert.rejects(store.append([]), /before it is open/)
+      await assert.rejects(store.append([]), /The log is not open/)
       await store.open(EVERYTHING)
       const all = commands(LOG_START, 1, 5)
       await assert.rejects(
         store.append([write(all.slice(1))]),
-        /Entry 2 cannot be written to a log that holds 1 to 0/,
+        /Entry 2 cannot be written to a log with entries 1 to 0/,
       )
       await assert.rejects(store.append([write([all[0]!, all[2]!])]), /Entry 3/)
       const appended = store.append([write(all)])
-      await assert.rejects(store.append([write(all)]), /One append at a time/)
+      await assert.rejects(store.append([write(all)]), /Only one append may be in progress at a time/)
       await appended
-      await assert.rejects(store.read(0, 3, 100), /Entry 0 is wanted/)
+      await assert.rejects(store.read(0, 3, 100), /Entry 0 was requested/)
       await store.close()
     })
 

@@ -212,7 +212,7 @@ export function stateStoreConformance(name: string, open: () => Promise<StateSto
 
     it('refuses to be used before it is open', async () => {
       const store = await host.create()
-      assert.throws(() => store.get(bytes('a')), /before it is open/)
+      assert.throws(() => store.get(bytes('a')), /The state store is not open/)
     })
   })
 }

@@ -187,7 +187,7 @@ export function transportConformance(
       const n1 = await lab.start('n1', { peers: new Map([['n2', 'n3']]) })
       const n3 = await lab.start('n3', { peers: new Map([['n1', 'n2']]) })
       await lab.until('both know', () => Boolean(n1.heard.refusal('n2') && n3.heard.refusal('n1')))
-      const words = /n1 was looking for n2 and reached n3: correct the addresses in the list of peers/
+      const words = /n1 tried to connect to n2 but reached n3: fix the addresses in the peer list/
       assert.match(n1.heard.refusal('n2')!, words)
       assert.match(n3.heard.refusal('n1')!, words)
     })
@@ -198,7 +198,7 @@ export function transportConformance(
       await lab.until('both know', () => Boolean(n1.heard.refusal('n2') && n2.heard.refusal('n1')))
       assert.match(
         n1.heard.refusal('n2')!,
-        /n1 is not among the members that n2 knows \(n3\): add it to the cluster/,
+        /n1 is not among the members known to n2 \(n3\): add it to the cluster/,
       )
     })
 
@@ -213,7 +213,7 @@ export function transportConformance(
         await connected(node, peer)
         node.follow(new Map())
         await lab.until('both know', () => !node.heard.isConnected(other) && !peer.heard.isConnected(self))
-        assert.match(peer.heard.refusal(self)!, new RegExp(`${other} is no member of the cluster any more`))
+        assert.match(peer.heard.refusal(self)!, new RegExp(`${other} is no longer a member of the cluster`))
         node.transport.send([heartbeat(self, other, 1)])
         assert.deepEqual(peer.heard.messages, [])
       })
@@ -230,14 +230,14 @@ export function transportConformance(
     it('refuses itself', async () => {
       const n1 = await lab.start('n1', { peers: new Map([['n2', 'n1']]) })
       await lab.until('it knows', () => n1.heard.refusal('n2') !== undefined)
-      assert.match(n1.heard.refusal('n2')!, /n1 met another node with the id n1: give every node its own id/)
+      assert.match(n1.heard.refusal('n2')!, /n1 reached another node with the id n1: give every node a unique id/)
     })
 
     for (const strict of ['n1', 'n2']) {
       it(`passes on to both sides why ${strict} does not admit the other (a wiped node, for one)`, async () => {
         const admit = async (): Promise<Refusal> => ({ reason: 'its data directory is new' })
         const words = new RegExp(
-          `${strict} does not admit ${strict === 'n1' ? 'n2' : 'n1'}: its data directory is new$`,
+          `${strict} refused ${strict === 'n1' ? 'n2' : 'n1'}: its data directory is new$`,
         )
         const [at1, at2] = await refusals(strict === 'n1' ? { admit } : {}, strict === 'n2' ? { admit } : {})
         assert.match(at1, words)
@@ -303,7 +303,7 @@ export function transportConformance(
       await connected(again, n2)
       again.transport.send([heartbeat('n1', 'n2', 5)])
       await lab.until('it has arrived', () => n2.heard.messages.length === 1)
-      assert(n2.heard.events.some((event) => event === 'lost n1: n1 connected again'))
+      assert(n2.heard.events.some((event) => event === 'lost n1: n1 reconnected'))
     })
 
     for (const restarted of ['n1', 'n2']) {
@@ -345,7 +345,7 @@ export function transportConformance(
       })
       // What is under way in the kernel and in the window of HTTP/2 is not ours to count: 64 MiB are more than both.
       assert(sent < 1000, `gave up after ${sent} frames`)
-      assert.match(n1.heard.events.at(-1)!, /^lost n2: n2 does not keep up: \d+ bytes were waiting for it$/)
+      assert.match(n1.heard.events.at(-1)!, /^lost n2: n2 is not keeping up: \d+ bytes were queued for it$/)
       await lab.until('the other one has everything', () => n3.heard.messages.length === sent)
       assert(n1.heard.isConnected('n3'))
     })

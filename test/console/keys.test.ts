@@ -102,7 +102,7 @@ describe("the console's methods for keys, at a follower", () => {
     assert.equal((await cluster.client.get('copy/3599'))?.text(), '2599')
     await assert.rejects(call('copyTree', { ...copy, from: first.next! }), /already/)
     await assert.rejects(call('copyTree', { ...copy, to: 'app/' }), /already/)
-    await assert.rejects(call('copyTree', { ...copy, to: 'many/in/' }), /begins with the old/)
+    await assert.rejects(call('copyTree', { ...copy, to: 'many/in/' }), /must not start with the old/)
   })
 
   it('deletes a subtree unless it has grown since it was counted', async () => {

@@ -71,6 +71,6 @@ describe('the survey of a cluster', () => {
     const { clock, leader } = surveying(() => new Promise(() => {}))
     const answer = leader()
     await clock.advance(150)
-    assert.match((await answer).health, /has not answered yet/)
+    assert.match((await answer).health, /has not responded yet/)
   })
 })

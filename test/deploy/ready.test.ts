@@ -50,7 +50,7 @@ describe("the image's health check", () => {
     void node.stop()
     const [code, said] = await check(node.clientAddress)
     assert.equal(code, 1)
-    assert.match(said, /^\[-\]node failed: it is stopping\r?\n\[\+\]leader ok/)
+    assert.match(said, /^\[-\]node failed: stopping\r?\n\[\+\]leader ok/)
   })
 
   it('leaves it to the program if the port has TLS', async () => {

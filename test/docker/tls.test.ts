@@ -39,6 +39,6 @@ describe('three containers with TLS', () => {
     assert.equal(result.verdict, 'ok')
     for (const { certificates } of (await cluster.status()).nodes) assert.equal(certificates?.length, 2)
     const logs = await cluster.compose('logs', 'n1', 'n2', 'n3')
-    assert.match(logs, /the new certificate in --peer-tls-cert is in use/)
+    assert.match(logs, /loaded the new certificate in --peer-tls-cert/)
   })
 })

@@ -83,9 +83,9 @@ function setUp(budgetBytes = 2 * 2 ** 20) {
       const whenCancelled = (run: () => void): void => void (cancel = run)
       const accepted = {
         request: method.requestSerialize(request),
-        answer,
-        answerInSlices,
-        whenCancelled,
+        respond: answer,
+        respondInSlices: answerInSlices,
+        onCancel: whenCancelled,
         fail: reject,
       }
       unaryHandler(method, answers[name] as Answer)(accepted as unknown as UnaryCall)

@@ -72,7 +72,7 @@ describe('restoring a snapshot of etcd', () => {
         saved(recorded(version)),
         ...flags,
       )
-      assert.match(text, /etcd at revision 9: 103 keys, 1 lease, 2 users, 1 role,/, errors)
+      assert.match(text, /etcd snapshot at revision 9: 103 keys, 1 lease, 2 users, 1 role,/, errors)
       assert.match(errors, /balsa user password .* for "ann"\n$/)
 
       await using node = await startLiveNode({ data, clusterName: 'moved' })
@@ -181,8 +181,8 @@ describe('restoring a snapshot of etcd', () => {
   }
 
   for (const [what, bytes, flags, exitCode, message] of [
-    ['a cut file', whole.subarray(0, 16_384), PASSWORD, 4, /cut off/],
-    ['a file cut within its hash', whole.subarray(0, -1), PASSWORD, 4, /cut off/],
+    ['a cut file', whole.subarray(0, 16_384), PASSWORD, 4, /is truncated \(/],
+    ['a file cut within its hash', whole.subarray(0, -1), PASSWORD, 4, /is truncated \(/],
     ['a cut gzip file', gzipSync(whole).subarray(0, -4), PASSWORD, 4, /incomplete gzip file/],
     ['a cut zip file', zipped.subarray(0, -30), PASSWORD, 4, /incomplete zip file/],
     ['damage in a zip file', Buffer.from(zipped).fill(255, 32, 64), PASSWORD, 4, /incomplete zip file/],
@@ -190,15 +190,15 @@ describe('restoring a snapshot of etcd', () => {
     ['a zip file that understates its size', zipWith(24, 0, 1, 0, 0), PASSWORD, 4, /too many bytes/],
     ['an encrypted zip file', zipWith(8, 1), PASSWORD, 2, /is encrypted/],
     ['a zip file with two files', zipOf({ a: whole, b: whole }), PASSWORD, 2, /more than one file/],
-    ['an empty zip file', zipOf({}), PASSWORD, 2, /no file in it/],
-    ['changed bytes', Buffer.from(whole).fill(7, 9000, 9004), PASSWORD, 4, /SHA-256 is wrong/],
+    ['an empty zip file', zipOf({}), PASSWORD, 2, /is an empty zip file/],
+    ['changed bytes', Buffer.from(whole).fill(7, 9000, 9004), PASSWORD, 4, /SHA-256 does not match/],
     ["another program's database", altered('meta', 'mete'), PASSWORD, 4, /another program/],
     ['a tree out of order', altered('lease', 'zease'), PASSWORD, 4, /out of order/],
-    ['a damaged record', altered('\x06leased', '\x7fleased'), PASSWORD, 4, /not a usable snapshot/],
+    ['a damaged record', altered('\x06leased', '\x7fleased'), PASSWORD, 4, /not a usable etcd snapshot/],
     ['a negative lease', altered('iM\xa2\xab', '\xe9M\xa2\xab'), PASSWORD, 4, /lease -\d+ has a negative ID/],
     ['an invisible name', altered('ann', 'a\x1bn'), PASSWORD, 2, /user or role "a\\u001bn"/],
     ['to lock root out', whole, [], 2, /--root-password/],
-    ['--final for other files', Buffer.from('balsa backup 2\n'), ['--final'], 2, /--final needs/],
+    ['--final for other files', Buffer.from('balsa backup 2\n'), ['--final'], 2, /--final requires/],
   ] as const) {
     it(`refuses ${what}, and writes nothing`, async () => {
       const [file, dir] = [saved(bytes), join(temporaryFolder(), 'new')]

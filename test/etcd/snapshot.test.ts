@@ -63,7 +63,7 @@ describe('a snapshot for etcd', () => {
     const backup = join(dir, 'backup')
     await balsa('backup', backup, '--data', data)
     for (const source of [`--data=${data}`, `--from=${backup}`]) {
-      assert.match(await convert(source), /cannot check Balsa's passwords/)
+      assert.match(await convert(source), /cannot verify Balsa's passwords/)
       assert.deepEqual(await readFile(path), saved)
     }
     const { revision, leases, users, authEnabled } = await contentsOf(path)
@@ -85,7 +85,7 @@ describe('a snapshot for etcd', () => {
     for (let i = 0; i < 3; i++)
       await assert.rejects(save(node.clientAddress), {
         code: status.RESOURCE_EXHAUSTED,
-        details: /too little free space/,
+        details: /does not have enough free space/,
       })
   })
 
@@ -111,7 +111,7 @@ describe('a snapshot for etcd', () => {
     const dir = temporaryFolder()
     await writeFile(join(dir, 'other'), 'This is not a backup of anything.')
     const command = ['backup', join(dir, 'db'), '--from', join(dir, 'other')]
-    assert.match((await balsa(...command)).errors, /--from needs --format etcd/)
+    assert.match((await balsa(...command)).errors, /--from requires --format etcd/)
     assert.equal((await balsa(...command, '--format', 'etcd')).exitCode, 4)
     assert.deepEqual(await readdir(dir), ['other'])
   })

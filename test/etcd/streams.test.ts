@@ -26,7 +26,7 @@ class Unread {
 
   begin(): void {}
 
-  hear(listener: IncomingListener): void {
+  listen(listener: IncomingListener): void {
     this.listener = listener
   }
 
@@ -132,14 +132,14 @@ describe("streams of etcd's API", () => {
     const callers = { userOf: () => 'ann', expiryOf: () => expiresAtMs }
     const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!
     const watch = async (): Promise<void> => {
-      const parts = { node, callers, method, form: etcdNews(node), turns: new Turns(new ManualClock()) }
+      const parts = { node, callers, method, format: etcdNews(node), turns: new Turns(new ManualClock()) }
       const create = method.requestSerialize({ create_request: { key: Buffer.from('k') } })
       new WatchStream(parts, stream as unknown as EtcdStream).message(create)
       await new Promise(setImmediate)
       stream.unsentBytes = 0
       const entry = { key: Buffer.from('k'), value: Buffer.from('v'), lease: 0n }
       const event = { ...entry, createRevision: 2, modRevision: 2, version: 1 }
-      const news = parts.form.begin()
+      const news = parts.format.begin()
       news.add({ entry: event, previous: undefined })
       sink.send(news.finish(2))
       await new Promise(setImmediate)
@@ -173,7 +173,7 @@ describe("streams of etcd's API", () => {
     } as unknown as EtcdNode
     const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!
     const callers = { userOf: () => undefined, expiryOf: () => Infinity }
-    const parts = { node, callers, method, form: etcdNews(node), turns: new Turns(new ManualClock()) }
+    const parts = { node, callers, method, format: etcdNews(node), turns: new Turns(new ManualClock()) }
     const watches = new WatchStream(parts, stream as unknown as EtcdStream)
     const ask = async (request: object): Promise<void> => {
       watches.message(method.requestSerialize(request))
@@ -184,7 +184,7 @@ describe("streams of etcd's API", () => {
     machine.revision = 3
     await ask({ progress_request: {} })
     for (const revision of [2, 3]) {
-      sink.send(parts.form.begin().finish(revision))
+      sink.send(parts.format.begin().finish(revision))
       after.shift()!()
     }
     assert.deepEqual([told, after], [[2, 3], []])

@@ -13,7 +13,7 @@ it("an answer of etcd's API that cannot be sent fails its call, and not the node
     }
     const call = {
       request: Buffer.alloc(0),
-      answer,
+      respond: answer,
       fail: (why: { details: string }) => resolve(why.details),
     }
     unaryHandler(Compact!, async () => Promise.resolve({}))(call as unknown as UnaryCall)

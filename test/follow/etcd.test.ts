@@ -85,11 +85,11 @@ describe('balsa follow etcd://', () => {
         return nodes.some(({ follow }) => follow?.copying === false && follow.revision >= revision)
       })
 
-    assert.match((await follow()).errors, /--follow-password-file cannot be read/)
+    assert.match((await follow()).errors, /cannot read --follow-password-file/)
     await writeFile(followPasswordFile, 'wrong')
     assert.match((await follow()).errors, /authentication failed.*--follow-user/s)
     await writeFile(followPasswordFile, `\ufeff${login.password}\r\n`, 'utf16le')
-    assert.match((await follow('127.0.0.1')).errors, /is not an address/)
+    assert.match((await follow('127.0.0.1')).errors, /invalid address/)
 
     const copied = await there.putMany(Array.from({ length: 100 }, (_, i) => [`a/${i}`, 'old'] as const))
     assert.equal((await follow()).exitCode, 0)

@@ -253,7 +253,7 @@ describe('an archive', { concurrency: true }, () => {
     for (const name of segments) rmSync(join(folder, name))
     assert.match(
       await east.run('restore', folder, '--dir', temporaryFolder()),
-      /^4 .*change of users or leases is missing/,
+      /^4 .*change to users or leases is missing/,
     )
   })
 

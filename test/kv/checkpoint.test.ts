@@ -273,7 +273,7 @@ describe('damage', () => {
     for (const prefix of ['r', 'c']) {
       const { store } = await stored()
       for (const [key] of [...store.records]) if (!key.startsWith(prefix)) store.records.delete(key)
-      await assert.rejects(restore(store), /it is missing, but there are other records/)
+      await assert.rejects(restore(store), /it is missing, but other records exist/)
     }
   })
 

@@ -195,11 +195,11 @@ describe('reads of older revisions in a transaction', () => {
     const count = (then: Step[]): ApplyResult => run(replica, { then }, true, 100_000)
     const tooMany = count([put('new', ''), ...counts(revision, 1001)])
     assert.equal(refusal(tooMany), 'INVALID_REQUEST')
-    assert.match((tooMany as { message: string }).message, /could look at 1001000 keys and changes/)
+    assert.match((tooMany as { message: string }).message, /could scan 1001000 keys and changes/)
     assert.equal(replica.value('new'), undefined)
     succeeded(count(counts(revision, 1000)))
     // One key with many versions costs as much as many keys.
     for (let i = 0; i < 10_000; i++) replica.put('a', '')
-    assert.match((count(counts(revision, 128)) as { message: string }).message, /could look at 1\d{6} keys/)
+    assert.match((count(counts(revision, 128)) as { message: string }).message, /could scan 1\d{6} keys/)
   })
 })

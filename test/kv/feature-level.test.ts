@@ -32,7 +32,7 @@ describe('the feature level', () => {
     other.store.write([[META_KEY, encodeMeta({ ...meta, featureLevel: NEWEST_LEVEL + 1 })]])
     await assert.rejects(Replica.restored(other), (error: unknown) => {
       assert.ok(error instanceof WrongDirectoryError)
-      const words = `feature level ${NEWEST_LEVEL + 1}, and this version of Balsa knows levels up to ${NEWEST_LEVEL}:`
+      const words = `feature level ${NEWEST_LEVEL + 1}, but this version of Balsa only supports levels up to ${NEWEST_LEVEL}:`
       assert.ok(error.message.includes(words), error.message)
       return true
     })

@@ -182,7 +182,7 @@ describe('leases', () => {
   })
 
   it('have any number of keys once all nodes know that, and take them along in several turns', async () => {
-    const replica = await Replica.create({ maxLeaseBytes: 2 * 801 }, { deletionsInTurn: 2 })
+    const replica = await Replica.create({ maxLeaseBytes: 2 * 801 }, { deletionsPerTurn: 2 })
     const { machine } = replica
     for (const lease of [7n, 8n]) replica.run(grant(lease))
     const fill = (lease: bigint) => ['e', 'a', 'd', 'b', 'c'].map((key) => replica.run(putWith(lease, key)))
@@ -361,7 +361,7 @@ describe('leases against a plain model', () => {
         const model = new Model()
         const log = new LogMaker()
         const store = new MemoryReader()
-        const tuning = { rowChanges: 3, cacheBytes: 3000, guards: 1 }
+        const tuning = { rowChanges: 3, cacheBytes: 3000, maxTombstones: 1 }
         const plain = await restore(new MemoryReader())
         let machine = await restore(store, {}, tuning)
         const results: ApplyResult[] = []

@@ -74,7 +74,7 @@ describe('a state that another cluster has inherited', () => {
     assert.equal(refusal.oldestRevision, 4 + GAP)
     assert.match(
       refusal.message,
-      /^revision 5 is not known here: .* from revision 1125899906842628. Read the keys/,
+      /^revision 5 is not available: .* from revision 1125899906842628. Read the keys/,
     )
   })
 

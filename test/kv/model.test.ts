@@ -9,8 +9,8 @@ import { bytes, changesOf, hashOf, LogMaker, MemoryReader, presentOf, restore } 
 const KEYS = ['a', 'b', 'ba', 'c', '']
 const LIMITS = {
   maxSessions: 3,
-  maxAnswersPerSession: 4,
-  maxAnswerBytesPerSession: 500,
+  maxResponsesPerSession: 4,
+  maxResponseBytesPerSession: 500,
   defaultSessionTtlMs: 100,
   minSessionTtlMs: 1,
 }
@@ -95,7 +95,7 @@ describe('determinism', () => {
         const clients = new Clients()
         const plain = await restore(new MemoryReader(), LIMITS)
         const store = new MemoryReader()
-        const tuning = { rowChanges: 3, cacheBytes: 3000, guards: 1 }
+        const tuning = { rowChanges: 3, cacheBytes: 3000, maxTombstones: 1 }
         let other = await restore(store, LIMITS, tuning)
         const results: ApplyResult[] = []
         const hashes = [plain.stateHash()]

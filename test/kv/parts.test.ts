@@ -35,14 +35,14 @@ describe('records', () => {
     const older = sealedRecord(META_KEY, Buffer.from([0x08, 2]))
     assert.throws(
       () => decodeMeta(older),
-      /of format version 2; .* reads version 5\. Use the version of Balsa that wrote it$/,
+      /has format version 2, .* reads version 5\. Use the version of Balsa that wrote it$/,
     )
     assert.throws(
       () => decodeMeta(older),
       (error: Error) => !error.message.includes('balsa recover'),
     )
     const newer = sealedRecord(META_KEY, Buffer.from([0x08, 99]))
-    assert.throws(() => decodeMeta(newer), /of format version 99; .* Use the version of Balsa that wrote it/)
+    assert.throws(() => decodeMeta(newer), /has format version 99, .* Use the version of Balsa that wrote it/)
   })
 
   it('the record about it all comes back', () => {
@@ -51,7 +51,7 @@ describe('records', () => {
       revision: 2 ** 39,
       compactedRevision: 3,
       clusterTimeMs: 2 ** 41,
-      presentHash: 2n ** 64n - 1n,
+      keysHash: 2n ** 64n - 1n,
       sessionsHash: 1n,
       leasesHash: 2n ** 63n,
       historyBytes: 2 ** 45,

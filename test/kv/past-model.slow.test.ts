@@ -115,7 +115,7 @@ describe('against a store that forgets nothing', () => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { minLength: 100, maxLength: 250 }), async (steps) => {
         const full = new FullHistory()
-        const tuning = { rowChanges: 7, cacheBytes: 2000, guards: 0 }
+        const tuning = { rowChanges: 7, cacheBytes: 2000, maxTombstones: 0 }
         const replica = await Replica.create({}, tuning)
         const { log, store } = replica
         let { machine } = replica

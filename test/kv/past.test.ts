@@ -147,7 +147,7 @@ describe('reads at a revision', () => {
     ] as const) {
       const found = replica.machine.readAt(keys.map(bytes), 4, maxBytes).advance(1e6)!
       if (fits) assert.ok(Array.isArray(found), `${keys.join()} within ${maxBytes}`)
-      else assert.match('code' in found ? found.message : '', /would have more than \d+ bytes/)
+      else assert.match('code' in found ? found.message : '', /would exceed \d+ bytes/)
     }
     replica.checkpoint()
     const counter = countReads(replica)
@@ -205,7 +205,7 @@ describe('reads at a revision', () => {
     replica.checkpoint()
     // The second of three rows of the same revision. What it has is not the present of any key.
     replica.store.records.delete(replica.store.under('r')[1]![0].toString('latin1'))
-    await assert.rejects(restore(replica.store), /there are 5 rows, not 6/)
+    await assert.rejects(restore(replica.store), /found 5 rows, expected 6/)
   })
 })
 
@@ -217,7 +217,7 @@ describe('compaction', () => {
     assert.equal(compact(replica, 6), true)
     assert.equal(replica.machine.compactedRevision, 6)
     assert.deepEqual(refusalAt(replica, 5), {
-      ...refusal('COMPACTED', 'revision 5 has been compacted away: the oldest that can be read is 6'),
+      ...refusal('COMPACTED', 'revision 5 has been compacted: the oldest available revision is 6'),
       oldestRevision: 6,
     })
     while (replica.machine.tidy());
@@ -266,7 +266,7 @@ describe('compaction', () => {
   })
 
   it('keeps a deletion that is newer', async () => {
-    const replica = await Replica.create({}, { rowChanges: 1, cacheBytes: 0, guards: 0 })
+    const replica = await Replica.create({}, { rowChanges: 1, cacheBytes: 0, maxTombstones: 0 })
     replica.put('a', '2')
     replica.delete('a')
     replica.put('a', '4')
@@ -303,7 +303,7 @@ describe('compaction', () => {
   })
 
   it('leaves replicas equal, wherever each of them is with its cleaning', async () => {
-    const tuning = { rowChanges: 1, cacheBytes: 0, guards: 0 }
+    const tuning = { rowChanges: 1, cacheBytes: 0, maxTombstones: 0 }
     const replicas = await Promise.all([0, 1, 2].map(() => Replica.create({}, tuning)))
     const all = (operation: Operation) => replicas.map((replica) => succeeded(replica.run(operation)))
     all(put('a', '2'))

@@ -113,7 +113,7 @@ describe('ranges against a sorted list', () => {
         fc.array(step, { minLength: 20, maxLength: 100 }),
         fc.array(query, { minLength: 10, maxLength: 10 }),
         async (steps, queries) => {
-          const tuning = { rowChanges: 3, cacheBytes: 1000, guards: 1 }
+          const tuning = { rowChanges: 3, cacheBytes: 1000, maxTombstones: 1 }
           const replica = await Replica.create({}, tuning)
           const { log, store } = replica
           let { machine } = replica

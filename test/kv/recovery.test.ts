@@ -45,7 +45,7 @@ describe('the writes that a new leader brings back', () => {
   })
 
   it('are not refused for the limits of answers: clients count them as done', async () => {
-    const replica = await Replica.create({ maxAnswersPerSession: 1 })
+    const replica = await Replica.create({ maxResponsesPerSession: 1 })
     const session = replica.open()
     replica.put('a', '1', session, 1, 1)
     const data = encodeRecovery([fast(session, 2, put('b', '2'))])

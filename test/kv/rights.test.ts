@@ -77,19 +77,19 @@ describe('a change of rights', () => {
       [/there is no user "carol"/, { action: 'setPassword', user: 'carol' }],
       [/there is no role "reader"/, { action: 'grantRole', user: 'alice', role: 'reader' }],
       [/bob does not have the role editor/, { action: 'revokeRole', user: 'bob', role: 'editor' }],
-      [/root is needed/, { action: 'deleteUser', user: 'root' }],
-      [/root needs this role/, { action: 'revokeRole', user: 'root', role: 'root' }],
-      [/the role root allows everything/, { action: 'grantPermission', role: 'root', permission }],
+      [/cannot delete the root user/, { action: 'deleteUser', user: 'root' }],
+      [/cannot revoke this role from root/, { action: 'revokeRole', user: 'root', role: 'root' }],
+      [/the root role has all permissions/, { action: 'grantPermission', role: 'root', permission }],
       [
         /no permission for exactly these keys/,
         { action: 'revokePermission', role: 'editor', permission: { ...permission, to: bytes('c') } },
       ],
       [
-        /range of keys is empty/,
+        /key range is empty/,
         { action: 'grantPermission', role: 'editor', permission: { ...permission, to: bytes('a') } },
       ],
       [/not hashed/, { action: 'setPassword', user: 'alice', password: Buffer.alloc(50, 40) }],
-      [/"fly" is no change/, { action: 'fly' }],
+      [/unknown access control action "fly"/, { action: 'fly' }],
     ] as const) {
       assert.match((changed(rights, { ...NONE, ...change }, NEWEST_LEVEL) as ErrorDetail).message, words)
     }
@@ -118,7 +118,7 @@ describe('a change of rights', () => {
     assert.deepEqual(rights.user('alice')!.roles, [])
     assert.match(
       rights.refusalOf('alice', { read: [], write: [{ from: bytes('a'), to: bytes('a1') }] })!.message,
-      /no right to write/,
+      /permission denied: .* cannot write/,
     )
   })
 })

@@ -49,7 +49,7 @@ describe('exactly once', () => {
   })
 
   it('firstUnacked drops the answers below it and never goes back', async () => {
-    const replica = await Replica.create({ maxAnswersPerSession: 2 })
+    const replica = await Replica.create({ maxResponsesPerSession: 2 })
     const session = replica.open()
     replica.put('a', '1', session, 1, 1)
     replica.put('a', '2', session, 2, 1)
@@ -112,7 +112,7 @@ describe('exactly once', () => {
 
 describe('bounds of answers', () => {
   it('beyond the bytes of a session, commands are refused unapplied until answers are acknowledged', async () => {
-    const replica = await Replica.create({ maxAnswerBytesPerSession: 1000 })
+    const replica = await Replica.create({ maxResponseBytesPerSession: 1000 })
     const session = replica.open()
     replica.put('big', 'x'.repeat(1000))
     const cas = { type: 'cas', key: bytes('big'), expected: { type: 'absent' }, newValue: bytes('') } as const
@@ -125,7 +125,7 @@ describe('bounds of answers', () => {
   })
 
   it('beyond the bytes of all sessions, every session in use is refused until one makes room', async () => {
-    const replica = await Replica.create({ maxAnswerBytes: 128, minSessionTtlMs: 1000 })
+    const replica = await Replica.create({ maxResponseBytes: 128, minSessionTtlMs: 1000 })
     const [one, two, three] = [replica.open(), replica.open(), replica.open()]
     succeeded(replica.put('a', '1', one, 1, 1))
     succeeded(replica.put('a', '2', two, 1, 1))
@@ -139,7 +139,7 @@ describe('bounds of answers', () => {
 
 describe('expiry and eviction', () => {
   it('beyond the bytes of all sessions, the one that holds answers and was idle for longest goes', async () => {
-    const replica = await Replica.create({ maxAnswerBytes: 128, minSessionTtlMs: 1000 })
+    const replica = await Replica.create({ maxResponseBytes: 128, minSessionTtlMs: 1000 })
     const [silent, idle, younger, active] = [replica.open(), replica.open(), replica.open(), replica.open()]
     succeeded(replica.put('a', '1', idle, 1, 1))
     replica.time(1000)
@@ -163,7 +163,7 @@ describe('expiry and eviction', () => {
   })
 
   it('a session that holds answers stays while it is in use, however old the last time stamp is', async () => {
-    const replica = await Replica.create({ maxAnswerBytes: 128, minSessionTtlMs: 1000 })
+    const replica = await Replica.create({ maxResponseBytes: 128, minSessionTtlMs: 1000 })
     replica.time(10_000)
     const [active, other] = [replica.open(), replica.open()]
     succeeded(replica.put('a', '1', active, 1, 1))

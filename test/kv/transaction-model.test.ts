@@ -198,7 +198,7 @@ describe('transactions against a plain model', () => {
     const met = { refused: 0, succeeded: 0, not: 0, nothing: 0, parts: 0 }
     await fc.assert(
       fc.asyncProperty(fc.constantFrom(...RULES), actions, async (rules, actions) => {
-        const tuning = { rowChanges: 3, cacheBytes: 500, guards: 1, deletionsInTurn: 1 }
+        const tuning = { rowChanges: 3, cacheBytes: 500, maxTombstones: 1, deletionsPerTurn: 1 }
         const replica = await Replica.create({}, tuning)
         const { log, store } = replica
         if (rules !== 'old') replica.raise()

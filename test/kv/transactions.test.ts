@@ -61,7 +61,7 @@ describe('transactions', () => {
     ]
     for (const then of tooLarge)
       for (const body of [{ then }, { otherwise: then }, { then: [transaction({ then })] }])
-        assert.match(refusal(apply(replica, body)), /could have more than 1000 bytes/, JSON.stringify(then))
+        assert.match(refusal(apply(replica, body)), /could exceed 1000 bytes/, JSON.stringify(then))
     assert.equal(replica.machine.revision, revision)
     for (const small of [scan, { ...scan, limit: 0, keysOnly: true }, { ...scan, countOnly: true }])
       assert.ok('results' in apply(replica, { then: [small] }))
@@ -108,7 +108,7 @@ describe('transactions', () => {
     assert.ok(none !== undefined && 'succeeded' in none && !none.succeeded)
     const any = holds('version', 'greater', 0)
     assert.ok(any !== undefined && 'succeeded' in any && any.succeeded)
-    assert.match(refusal(holds('modRevision', 'greater', 1)), /compare 20001 keys, at most 20000/)
+    assert.match(refusal(holds('modRevision', 'greater', 1)), /compare 20001 keys, but the limit is 20000/)
   })
 })
 

@@ -189,14 +189,14 @@ describe('rules for leaders (Figure 3.1)', () => {
     for (const message of [append(), heartbeat()]) {
       const lone = new Lone()
       lone.lead()
-      assert.throws(() => lone.receive(message), /leads term 1/)
+      assert.throws(() => lone.receive(message), /term 1 has two leaders/)
     }
   })
 
   it('an acknowledgement of more than the leader holds stops the node', () => {
     const lone = new Lone()
     lone.lead()
-    assert.throws(() => lone.receive(appendReply({ matchIndex: 2 })), /more than its leader/)
+    assert.throws(() => lone.receive(appendReply({ matchIndex: 2 })), /beyond the leader's log/)
   })
 })
 

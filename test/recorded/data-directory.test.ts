@@ -15,7 +15,7 @@ describe('the recorded data directory of this format', () => {
     const directory = join(parent, 'n1')
     unpackDirectory(FORMAT_VERSION, directory)
     const checked = await balsa('recover', '--data', directory)
-    assert.match(checked.text, /Nothing is damaged/, checked.errors)
+    assert.match(checked.text, /No damage found/, checked.errors)
 
     await withNode(directory, async (client, node) => {
       const city = (await client.get('city'))!
@@ -48,7 +48,7 @@ describe('the recorded data directory of this format', () => {
     const file = join(parent, 'backup')
     await writeFile(file, recorded(FORMAT_VERSION, 'backup'))
     const verified = await balsa('backup', 'verify', file)
-    assert.match(verified.text, /is whole: cluster "recorded" at revision \d+: 7 keys/, verified.errors)
+    assert.match(verified.text, /is intact: cluster "recorded" at revision \d+: 7 keys/, verified.errors)
     const restored = await balsa('restore', file, '--dir', join(parent, 'new'), '--nodes', '1')
     assert.equal(restored.exitCode, 0, restored.errors)
   })

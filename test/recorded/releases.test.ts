@@ -121,7 +121,7 @@ for (const format of [2, 3]) {
       const file = join(parent, 'backup')
       await writeFile(file, recorded(format, 'cluster-backup'))
       const verified = await balsa('backup', 'verify', file)
-      assert.match(verified.text, /is whole/, verified.errors)
+      assert.match(verified.text, /is intact/, verified.errors)
       const dir = join(parent, 'new')
       const restored = await balsa('restore', file, '--dir', dir, '--cluster-name', 'new')
       assert.equal(restored.exitCode, 0, restored.errors)

@@ -54,7 +54,7 @@ describe('a recorded segment of an archive', () => {
       await assert.rejects(decoded(recorded.subarray(0, at)), DamagedDataError)
       await assert.rejects(decoded(Buffer.from(recorded).fill(recorded[at]! ^ 2, at, at + 1)), StopError)
     }
-    await assert.rejects(decoded(recorded, { first: 7, last: 9 }), /other revisions than its name says/)
+    await assert.rejects(decoded(recorded, { first: 7, last: 9 }), /revisions do not match its name/)
     await assert.rejects(decoded(Buffer.from('balsa changes 2\n')), /is in format 2/)
   })
 })

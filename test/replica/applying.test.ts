@@ -40,7 +40,7 @@ describe('applying', () => {
     assert.equal(applying.turn(), undefined)
     applying.handOut(entries(6))
     assert.deepEqual([applying.turn()?.index, applying.waiting], [3, true])
-    assert.throws(() => applying.handOut(entries(1)), /handed out when those before them are applied/)
+    assert.throws(() => applying.handOut(entries(1)), /previous entries must be applied before new ones are queued/)
     milliseconds = 1000
     assert.equal(applying.turn()?.index, 4)
     milliseconds = 0

@@ -44,7 +44,7 @@ describe('a change of members is dangerous', () => {
     assert.equal(dangerOf(withLearner, another, standing()), undefined)
     assert.match(
       dangerOf(withLearner, another, standing({ n4: { connected: false } }))!.message,
-      /n4 was added before/,
+      /n4 was added earlier/,
     )
     const instead = configurationOf(['n1', 'n2', 'n3'], ['n5'])
     assert.equal(dangerOf(withLearner, instead, standing({ n4: { connected: false } })), undefined)

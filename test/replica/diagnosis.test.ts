@@ -40,7 +40,7 @@ describe('the diagnosis of a driver', () => {
     await node.clock.settle()
     assert.deepEqual(
       node.lines.map(({ msg }) => msg),
-      ['synced the log', 'answered a request', 'answered a request'],
+      ['synced the log', 'handled a request', 'handled a request'],
     )
   })
 
@@ -58,7 +58,7 @@ describe('the diagnosis of a driver', () => {
       ms: 40,
       msg: 'slow disk write: waited for the disk to sync the log',
     })
-    assert.equal(request!.msg, 'slow request: waited for the disks of a majority')
+    assert.equal(request!.msg, 'slow request: waited for a majority to store the write')
     assert.deepEqual(request!.stagesMs, { queue: 0, commit: 40, apply: 0 })
   })
 
@@ -104,8 +104,8 @@ describe('the diagnosis of a driver', () => {
     assert.deepEqual(
       node.lines.map(({ msg }) => msg),
       [
-        'long pause: waited for its own work or garbage collection',
-        'long pause: waited for the machine to run this process',
+        'long pause: waited for CPU-bound work or garbage collection',
+        'long pause: waited for the OS to schedule this process',
       ],
     )
   })

@@ -186,7 +186,7 @@ describe('a leader', () => {
   it('promises nothing to a session that has no room for the answer', async () => {
     const { driven, client, session } = await leading()
     const operation = { type: 'put', key: Buffer.from('k'), value: Buffer.from('v') } as const
-    for (let sequence = 1; sequence <= KV_LIMITS.maxAnswersPerSession; sequence++) {
+    for (let sequence = 1; sequence <= KV_LIMITS.maxResponsesPerSession; sequence++) {
       const data = encodeCommand({ session, sequence, firstUnacked: 1, operation })
       driven.driver.write({ request: client.request(sequence), kind: EntryKind.Command, data })
       if (sequence % 50 === 0) await driven.clock.settle()

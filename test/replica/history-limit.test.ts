@@ -61,7 +61,7 @@ describe('the most history', () => {
     assert.deepEqual(warnings, [])
     for (let i = 0; i < 2; i++) limit.check({ ...use, indexBytes: 60 * MIB })
     assert.equal(warnings.length, 1)
-    assert.match(warnings[0]!, /revisions before 77 go first.*--max-history-bytes/)
+    assert.match(warnings[0]!, /revisions before 77 will be discarded first.*--max-history-bytes/)
     const asked = limitOf({ historyMs: '60000' }, 10 * GIB)
     asked.limit.check({ ...use, bytes: 510 * MIB })
     assert.deepEqual(asked.warnings, [], 'somebody wants old history to go')

@@ -108,7 +108,7 @@ describe('a deletion of many keys', () => {
     const replica = await Replica.create()
     const status = () => ({ role: 'leader' as const, term: 1, leader: undefined })
     const keeper = new LeaseKeeper(
-      { state: replica, clock, maxAnswerBytes: 1000, clusterTime: () => 0, propose: () => {} },
+      { state: replica, clock, maxResponseBytes: 1000, clusterTime: () => 0, propose: () => {} },
       status,
       tooBusy,
     )

@@ -105,13 +105,13 @@ describe('a transfer of leadership', () => {
     const refused = async (to: string | undefined, code: string, message: string): Promise<void> => {
       await assert.rejects(fixture.leadership.begin(to), { code, message })
     }
-    await refused('n9', 'INVALID_ARGUMENT', 'there is no node n9: the members are n1, n2, n3')
-    await refused('n2', 'UNAVAILABLE', 'n1 leads, and n2 is not connected to it')
-    await refused('n3', 'UNAVAILABLE', 'n3 runs an older release, which cannot be asked to take over')
+    await refused('n9', 'INVALID_ARGUMENT', 'unknown node n9: the members are n1, n2, n3')
+    await refused('n2', 'UNAVAILABLE', 'n1 is the leader, and n2 is not connected to it')
+    await refused('n3', 'UNAVAILABLE', 'n3 runs an older release that does not support leadership transfer')
     fixture.alter('n3', { connected: false })
-    await refused(undefined, 'UNAVAILABLE', 'n1 leads, and no other node is connected to it')
+    await refused(undefined, 'UNAVAILABLE', 'n1 is the leader, and no other node is connected to it')
     fixture.become(DEPOSED)
-    await refused(undefined, 'UNAVAILABLE', 'n1 does not lead: no leader is known')
+    await refused(undefined, 'UNAVAILABLE', 'n1 is not the leader: no leader is known')
     assert.deepEqual(fixture.inputs, [])
   })
 })

@@ -31,7 +31,7 @@ class Leader {
       {
         state: replica,
         clock: this.clock,
-        maxAnswerBytes: 1000,
+        maxResponseBytes: 1000,
         clusterTime: () => replica.machine.clusterTimeMs,
         propose: (entry) => this.proposed.push(entry),
       },
@@ -133,7 +133,7 @@ describe('the leader and its leases', () => {
     const count = Math.ceil(KV_LIMITS.maxLeaseBytes / machine.leases.find(7n)!.size) + 1
     leader.ask(Array<bigint>(count).fill(7n), false, true)
     assert.deepEqual(leader.answers, ['INVALID_ARGUMENT'])
-    assert.match(leader.reason, /ask for fewer leases at a time/)
+    assert.match(leader.reason, /request fewer leases at a time/)
   })
 
   it('answers no renewal while an expiry is in the log: the outcome decides', async () => {

@@ -137,7 +137,7 @@ describe('changes of members', () => {
     const leading = new Leading()
     leading.incarnations.set('n3', 33)
     const moved = { peerAddress: 'elsewhere:1', incarnation: 34 }
-    assert.match((await leading.ask('update', 'n3', moved))!.message, /another data directory/)
+    assert.match((await leading.ask('update', 'n3', moved))!.message, /a different data directory/)
     assert.deepEqual(leading.asked, [])
     void leading.ask('update', 'n3', { ...moved, incarnation: 33 })
     await new Promise(setImmediate)
@@ -154,15 +154,15 @@ describe('changes of members', () => {
       leading.ask('learner', 'n3', { incarnation: 5 }),
     ].map(async (answer) => (await answer)?.message)
     const words = [
-      /not a change/,
+      /unknown membership action/,
       /n4 is not a member/,
-      /address of n4 .* missing/,
-      /n2 has not come back/,
-      /n3 is a member already/,
+      /missing peer address for n4/,
+      /n2 has not reconnected/,
+      /n3 is already a member/,
     ]
     for (const [place, message] of (await Promise.all(messages)).entries())
       assert.match(message!, words[place]!)
-    leading.answer = new Refusal('the core says no', { passing: true })
+    leading.answer = new Refusal('the core says no', { retryable: true })
     const answer = await leading.ask('remove', 'n3')
     assert.deepEqual(
       [answer?.code, answer?.message, answer?.notExecuted],

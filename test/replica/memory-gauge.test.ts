@@ -19,13 +19,13 @@ async function guarded(ownBytes: number, peerBytes?: number) {
   const messages: string[] = []
   const logger = pino({}, { write: (line) => void messages.push((JSON.parse(line) as { msg: string }).msg) })
   const peer = { id: 'n2', connected: true, memoryBytes: peerBytes }
-  const machine = { indexUse: { liveBytes: 0, totalBytes: 0 }, keysFrom: () => [Buffer.from('old')] }
+  const machine = { indexUsage: { liveBytes: 0, totalBytes: 0 }, keysFrom: () => [Buffer.from('old')] }
   const memory = new MemoryGauge({ id: 'n1', state: { machine }, peers: () => [peer], logger }, ownBytes)
   const disk = { space: async () => ({ freeBytes: 1, totalBytes: 1 }) }
   const guard = new SpaceGuard({ disk, clock, logger, id: 'n1', memory }, { minFreeBytes: 0 })
   await guard.start()
   const use = async (liveBytes: number, totalBytes = liveBytes): Promise<void> => {
-    machine.indexUse = { liveBytes, totalBytes }
+    machine.indexUsage = { liveBytes, totalBytes }
     await clock.advance(100)
   }
   const refusal = (operation: Operation) => (guard.alert ? guard.refusal([peer], operation) : undefined)

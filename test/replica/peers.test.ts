@@ -32,7 +32,7 @@ describe('peers', () => {
     const { peers, incarnations } = await Fixture.begin()
     incarnations.set('n2', 7)
     const refusal = await peers.admit(n2(8))
-    assert.match(refusal?.reason ?? '', /n2 has another data directory .* wiped or replaced/)
+    assert.match(refusal?.reason ?? '', /n2 has a different data directory .* wiped or replaced/)
     assert.doesNotMatch(refusal?.reason ?? '', /7/, 'and are not told who they should have been')
     assert.deepEqual([...incarnations], [['n2', 7]], 'and the old one stays known')
   })
@@ -94,7 +94,7 @@ describe('peers', () => {
     const { peers } = await Fixture.begin()
     const [first, second] = await Promise.all([7, 8].map((incarnation) => peers.admit(n2(incarnation))))
     assert.equal(first, undefined)
-    assert.match(second?.reason ?? '', /another data directory/)
+    assert.match(second?.reason ?? '', /a different data directory/)
   })
 
   it('count only once their start is on disk, and then in order', async () => {
@@ -188,7 +188,7 @@ describe('a peer on an older copy', () => {
     assert.ok(failure instanceof OlderCopyError && failure.leftBehind)
     assert.match(
       failure.message,
-      /While n1 was away, n2 was started on an older copy .* are in the data of n1/,
+      /While n1 was offline, n2 was started on an older copy .* are in the data of n1/,
     )
   })
 
@@ -216,7 +216,7 @@ describe('a node on an older copy', () => {
     assert.ok(failure instanceof OlderCopyError && !failure.leftBehind)
     assert.match(
       failure.message,
-      /is an older copy of n1's .* n3 knows of a newer one.* newest directory back/,
+      /is an older copy of n1's .* n3 knows of a newer one.* newest data directory/,
     )
   })
 
@@ -248,10 +248,10 @@ describe('a node on an older copy', () => {
     await fixture.restart()
     assert.match(
       fixture.peers.alarm ?? '',
-      /older copy of its data: acknowledged writes that n3 has may be missing/,
+      /older copy of its data: acknowledged writes held by n3 may be missing/,
     )
     assert.equal(fixture.logged.length, 2, 'at once, and at every start')
-    assert.match(fixture.logged[1]!, /while n3 was away, and the cluster has gone on with it/)
+    assert.match(fixture.logged[1]!, /while n3 was offline, and the cluster has moved on with it/)
     fixture.peers.connected({ ...n2(7), id: 'n3' })
     await fixture.clock.settle()
     assert.equal(fixture.peers.alarm, undefined)

@@ -90,7 +90,7 @@ describe('a write of many pairs', () => {
         more.proposed.length,
         more.refused.map(({ code, message, notExecuted }) => [code, message, notExecuted]),
       ],
-      [0, [['INVALID_ARGUMENT', 'a request has at most 10000 pairs: split it', true]]],
+      [0, [['INVALID_ARGUMENT', 'a request can have at most 10000 pairs: split it', true]]],
     )
   })
 })

@@ -161,7 +161,7 @@ describe('a term that no cluster can have reached', () => {
     const term = BOUND + 1
     for (const type of TYPES) {
       const fault = handler.receive([messages.heartbeat(), messages[type]({ term })], 'n2', 1)
-      assert.match(fault!, /^its term is 1099511627777, which no cluster can have reached since 0/, type)
+      assert.match(fault!, /^its term 1099511627777 is impossibly far ahead of \w+'s term 0/, type)
     }
     const answer = await handler.snapshots.offered('n2', { term, id: 1, meta: Buffer.alloc(0) })
     assert.equal(answer.type, 'refuse')

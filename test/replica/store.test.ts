@@ -114,6 +114,6 @@ describe('the store of a node', () => {
       [{ type: 'grantLease', lease: 7n, ttlMs: 5000 }],
     ]
     for (const [operation, session] of others)
-      assert.match(outcomeOf(operation, session), /^only small puts and deletes of a session can be fast/)
+      assert.match(outcomeOf(operation, session), /^a fast write must be a small put or delete in a session/)
   })
 })

@@ -116,14 +116,14 @@ describe('a node that watches the states', () => {
     const { watch, told } = watching('x', { n2: at10('a'), n3: at10('a') })
     await watch.look()
     assert.equal(told.length, 1)
-    assert.match(told[0]!, /After entry 10 .* n2 and n3.*balsa recover --data DIR --rebuild/)
+    assert.match(told[0]!, /n2 and n3 after entry 10.*balsa recover --data DIR --rebuild/)
   })
 
   it('sounds the alarm where another one differs, until it does no more', async () => {
     const answers = { n2: at10('x'), n3: at10('a') }
     const { watch, told } = watching('a', answers)
     await watch.look()
-    assert.match(watch.alarm!, /after entry 10 .* n2: a majority agrees with this node/)
+    assert.match(watch.alarm!, / n2 after entry 10: a majority agrees with this node/)
     answers.n2 = at10('a')
     await watch.look()
     assert.deepEqual([watch.alarm, told], [undefined, []])
@@ -133,7 +133,7 @@ describe('a node that watches the states', () => {
     const { watch, told } = watching('a', { n2: at10('x'), n3: new Error('unreachable') })
     await watch.look()
     assert.deepEqual(told, ['suspicious'])
-    assert.match(watch.alarm!, /nobody can tell/)
+    assert.match(watch.alarm!, /cannot determine which state is damaged/)
   })
 
   it('keeps the newest digests, and not for ever', () => {
@@ -223,6 +223,6 @@ describe('scrubbing', () => {
       }
     })
     assert.ok(error instanceof DamagedDataError, String(error))
-    assert.match(error.message, /records are missing or should not be there/)
+    assert.match(error.message, /records are missing or unexpected/)
   })
 })

@@ -31,7 +31,7 @@ class Stage {
   readonly reads = new WaitingReads({
     state: { machine: new Machine() as unknown as StateMachine },
     clock: this.clock,
-    maxAnswerBytes: 1000,
+    maxResponseBytes: 1000,
     leases: { answer: () => void this.log.push('renewal') },
     entryBefore: () => 0,
     scanned() {},

@@ -243,7 +243,7 @@ describe('a stream that is dialled', () => {
       assert.deepEqual(ear.ends, [])
       await ear.until(() => ear.ends.length > 0)
       assert.deepEqual(ear.ends, [
-        { code: status.UNAVAILABLE, details: 'the other side does not answer pings' },
+        { code: status.UNAVAILABLE, details: 'the peer is not responding to pings' },
       ])
       await front.close()
     })

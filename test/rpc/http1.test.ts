@@ -118,6 +118,6 @@ describe('HTTP/1.1 on the port of a gRPC server', () => {
   it('serves gRPC beside it', async () => {
     const stream = dialByGrpc(`127.0.0.1:${port}`)
     const [error] = (await once(stream, 'error')) as [Error]
-    assert.match(error.message, /UNIMPLEMENTED: There is no method/)
+    assert.match(error.message, /UNIMPLEMENTED: Unknown method/)
   })
 })

@@ -141,7 +141,7 @@ describe('requests by HTTP/2 that are not gRPC', () => {
     const large = await askByHttp2(session, { ':path': '/x', cookie: 'x'.repeat(20_000) })
     assert.deepEqual(
       [large.status, large.body.toString()],
-      [431, 'The headers of the request are too large.\n'],
+      [431, 'The request headers are too large.\n'],
     )
     // Without their path, too.
     assert.equal((await askByHttp2(session, { ':path': `/${'x'.repeat(20_000)}` })).status, 431)

@@ -288,7 +288,7 @@ describe('a service that was made for grpc-js', () => {
     const { collect, repeat, chat } = echo.methods
     assert.throws(
       () => testServer().addService(echoService, { collect, repeat, chat }),
-      /nothing implements \/test.Echo\/Say/,
+      /no implementation for \/test.Echo\/Say/,
     )
   })
 })

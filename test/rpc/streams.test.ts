@@ -106,7 +106,7 @@ describe('a stream to a server', () => {
     far.stream.abort()
     near.stream.resume()
     await near.ear.until(() => near.ear.ends.length > 0)
-    const details = 'the other side has cancelled the call'
+    const details = 'the peer canceled the call'
     assert.deepEqual(near.ear.ends, [{ code: status.CANCELLED, details, isReset: true }])
     assert.ok(near.ear.bytes < 2 * MAX_BYTES)
     assert.deepEqual(far.ear.ends, [])

@@ -370,7 +370,7 @@ describe('unary calls', () => {
       call(Buffer.from('after')),
     ])
     assert.equal(large.error?.code, status.RESOURCE_EXHAUSTED)
-    assert.match(large.error.details, /metadata of the call is too large: at most 16384 bytes/)
+    assert.match(large.error.details, /call metadata is too large: the limit is 16384 bytes/)
     assert.deepEqual(
       [before, after].map(({ response }) => String(response)),
       ['before', 'after'],

@@ -29,7 +29,7 @@ describe('a node that cannot listen on its address', () => {
     assert.equal(warnings.length, 1)
     assert.match(
       warnings[0]!,
-      /^Cannot listen on db1:7001: EAI_AGAIN\. The node waits for the address of --listen/,
+      /^Cannot listen on db1:7001: EAI_AGAIN\. Waiting for the --listen address to become available/,
     )
   })
 

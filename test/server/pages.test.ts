@@ -70,12 +70,12 @@ describe('the pages of a node', () => {
 
   it('say that it lives and is ready, and gRPC says the same', async () => {
     const live = await ask(node, '/livez')
-    assert.deepEqual([live.status, live.text], [200, '[+]node ok: it runs\nlivez check passed\n'])
+    assert.deepEqual([live.status, live.text], [200, '[+]node ok: running\nlivez check passed\n'])
     const ready = await ask(node, '/readyz?verbose')
     assert.equal(ready.status, 200)
     assert.match(
       ready.text,
-      /^\[\+\]node ok: it runs\n\[\+\]leader ok: this node leads in term \d+\n\[\+\]state ok: it is loaded\nreadyz check passed\n$/,
+      /^\[\+\]node ok: running\n\[\+\]leader ok: this node is the leader in term \d+\n\[\+\]state ok: loaded\nreadyz check passed\n$/,
     )
     assert.equal(await grpcHealth(node, ''), 'SERVING')
     assert.equal(await grpcHealth(node, 'balsa.v1.Kv'), 'SERVING')
@@ -83,20 +83,20 @@ describe('the pages of a node', () => {
 
   it('show a single check, by its name or that of etcd', async () => {
     for (const [path, words] of [
-      ['/livez/node', '[+]node ok: it runs\nlivez check passed\n'],
-      ['/livez/serializable_read', '[+]node ok: it runs\nlivez check passed\n'],
-      ['/readyz/state?verbose', '[+]state ok: it is loaded\nreadyz check passed\n'],
-      ['/readyz/serializable_read', '[+]state ok: it is loaded\nreadyz check passed\n'],
+      ['/livez/node', '[+]node ok: running\nlivez check passed\n'],
+      ['/livez/serializable_read', '[+]node ok: running\nlivez check passed\n'],
+      ['/readyz/state?verbose', '[+]state ok: loaded\nreadyz check passed\n'],
+      ['/readyz/serializable_read', '[+]state ok: loaded\nreadyz check passed\n'],
     ] as const) {
       const { status, text } = await ask(node, path)
       assert.deepEqual([status, text], [200, words], path)
     }
     const leader = await ask(node, '/readyz/linearizable_read')
-    assert.match(leader.text, /^\[\+\]leader ok: this node leads in term \d+\nreadyz check passed\n$/)
+    assert.match(leader.text, /^\[\+\]leader ok: this node is the leader in term \d+\nreadyz check passed\n$/)
     const unknown = await ask(node, '/readyz/nosuch')
     assert.deepEqual(
       [unknown.status, unknown.text],
-      [404, 'Not found. The checks of /readyz are node, leader, state.\n'],
+      [404, 'Not found. Available checks for /readyz: node, leader, state.\n'],
     )
     for (const path of ['/livez/', '/livez/leader', '/metrics/x'])
       assert.equal((await ask(node, path)).status, 404, path)

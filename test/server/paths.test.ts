@@ -40,8 +40,8 @@ describe('a path that was written for a shell', () => {
 
   it('is refused before anything is made there, and the right one is named', async () => {
     const settings: [Record<string, string>, RegExp][] = [
-      [{ data: '"/balsa"' }, /^--data "\/balsa" has quotes, which only a shell removes: give \/balsa$/],
-      [{ data: '~/balsa' }, /^--data ~\/balsa begins with ~, which only a shell replaces: give .*\/balsa$/],
+      [{ data: '"/balsa"' }, /^--data "\/balsa" has quotes, which only a shell removes: use \/balsa$/],
+      [{ data: '~/balsa' }, /^--data ~\/balsa starts with ~, which only a shell expands: use .*\/balsa$/],
       [{ data: 'n1', tlsCert: '"/n1.crt"', tlsKey: '/n1.key' }, /^--tls-cert "\/n1.crt" has quotes/],
     ]
     for (const [each, message] of settings) {

@@ -48,7 +48,7 @@ describe('the address for probes', () => {
     const other = await ask('/v3/kv/range', { method: 'POST', body: '{"key":"AA=="}' })
     assert.deepEqual(
       [other.status, await other.text()],
-      [404, 'Not found. This port has /livez, /readyz, /metrics.\n'],
+      [404, 'Not found. This port serves /livez, /readyz, /metrics.\n'],
     )
     const ended = node.stop()
     assert.deepEqual([(await ask('/readyz')).status, (await ask('/livez')).status], [503, 200])

@@ -77,6 +77,6 @@ describe('the warm-up', () => {
     const stop = warmUpWhenQuiet(host)
     await host.clock.advance(CHECK_MS)
     await stop()
-    assert.match(host.messages.join(), /the warm-up failed/)
+    assert.match(host.messages.join(), /warm-up failed/)
   })
 })

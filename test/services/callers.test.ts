@@ -49,19 +49,19 @@ describe('the callers of a node', () => {
     assert.ok(callers.expiryOf(bearer(60_000)) < Date.now() + 60_001)
     assert.equal(callers.expiryOf(asking('web:pw')), Infinity)
     assert.equal(answerTo(bearer(60_000)), undefined)
-    assert.equal(answerTo(bearer(-2000)), 'the token has expired: ask for a new one')
+    assert.equal(answerTo(bearer(-2000)), 'the token has expired: request a new one')
     const known = bearer(60_000)
     assert.equal(callers.userOf(known), 'web')
     t.mock.timers.enable({ apis: ['Date'], now: Date.now() + 61_000 })
-    assert.equal(answerTo(known), 'the token has expired: ask for a new one')
+    assert.equal(answerTo(known), 'the token has expired: request a new one')
     t.mock.timers.reset()
     source.rights = new Rights({
       ...source.rights.table,
       users: [{ name: 'web', password: Buffer.alloc(50, 2), roles: [] }],
     })
     for (const each of [bearer(60_000), known])
-      assert.match(answerTo(each)!, /^the token is wrong, or its user has another password/)
-    assert.match(answerTo({ authorization: 'Bearer ' })!, /^the token is wrong/)
+      assert.match(answerTo(each)!, /^the token is invalid, or its user's password has changed/)
+    assert.match(answerTo({ authorization: 'Bearer ' })!, /^the token is invalid/)
   })
 
   it('are told to come again where too many passwords wait, and not that theirs is wrong', async () => {

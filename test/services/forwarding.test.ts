@@ -160,9 +160,9 @@ describe('a request that a follower passes on', () => {
     assert.deepEqual(
       answers.map(({ code, notExecuted, message }) => [code, notExecuted, message]),
       [
-        ['INVALID_ARGUMENT', true, 'this is the port for nodes; clients use db:7001'],
-        ['UNAVAILABLE', true, 'the request was forwarded by a node that this node does not know'],
-        ['UNAVAILABLE', true, 'the request was forwarded by a node that this node does not know'],
+        ['INVALID_ARGUMENT', true, 'this is the peer port; clients use db:7001'],
+        ['UNAVAILABLE', true, 'the request was forwarded by an unknown node'],
+        ['UNAVAILABLE', true, 'the request was forwarded by an unknown node'],
         ['RESOURCE_EXHAUSTED', true, 'full'],
       ],
     )
@@ -205,9 +205,9 @@ describe('a request that a follower passes on', () => {
         deadline: Infinity,
         congested: false,
       },
-      answer: (_response: Uint8Array, trailers?: Buffer) => void answers.push(trailers),
+      respond: (_response: Uint8Array, trailers?: Buffer) => void answers.push(trailers),
       fail: () => assert.fail('it is answered'),
-      whenCancelled: () => {},
+      onCancel: () => {},
     }
     unaryHandlers(routerOf({}), new TestLog(7), [method]).get(method.path)!(call)
     assert.deepEqual(answers, [undefined])

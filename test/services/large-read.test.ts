@@ -102,8 +102,8 @@ function setUp(readMs = 0) {
     const call = {
       request: request.encode(body),
       fail: () => (state.stage = 'failed'),
-      whenCancelled: (run: () => void) => (state.cancel = run),
-      answerInSlices: () => ({
+      onCancel: (run: () => void) => (state.cancel = run),
+      respondInSlices: () => ({
         write: () =>
           new Promise<void>((resolve) => Object.assign(state, { stage: 'sending', read: resolve })),
         end: () => (state.stage = 'sent'),

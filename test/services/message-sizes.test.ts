@@ -134,6 +134,6 @@ describe('an answer on an Exchange stream', () => {
       { requests: [{ id: 1, read: { keys: keysOf(...names) } }] },
     ])
     assert.equal(responses.get(1)!.error!.code, 'INVALID_ARGUMENT')
-    assert.match(responses.get(1)!.error!.message, /ask for fewer keys at a time/)
+    assert.match(responses.get(1)!.error!.message, /request fewer keys at a time/)
   })
 })

@@ -111,11 +111,11 @@ describe('the rights of users', () => {
         const wrong = { user: 'root', password: 'guessed' }
         assert.match(
           await ask(cluster.addresses[turn % 3]!, path, request),
-          /^UNAUTHENTICATED: .*asks who you are/,
+          /^UNAUTHENTICATED: .*authentication required/,
         )
         assert.match(
           await ask(cluster.addresses[turn % 3]!, path, request, wrong),
-          /^UNAUTHENTICATED: .*is wrong/,
+          /^UNAUTHENTICATED: .*invalid user name or password/,
         )
       }
     }
@@ -149,8 +149,8 @@ describe('the rights of users', () => {
       for await (const chunk of chunks) bytes += chunk.length
       return bytes
     }
-    await assert.rejects(backup(), /asks who you are/)
-    await assert.rejects(backup(loginOf('editor')), /no role root/)
+    await assert.rejects(backup(), /authentication required/)
+    await assert.rejects(backup(loginOf('editor')), /needs the root role/)
     assert.ok((await backup(loginOf('root'))) > 0)
   })
 
@@ -235,7 +235,7 @@ describe('the rights of users', () => {
       const { path } = kvMethods.Get
       assert.equal(await ask(address, path, reads.getRequest.encode({ key, ...now }), { token }), 'ok')
       const denied = await ask(address, path, reads.getRequest.encode({ key: bytes('b'), ...now }), { token })
-      assert.match(denied, /^PERMISSION_DENIED: tom has no right to read/)
+      assert.match(denied, /^PERMISSION_DENIED: permission denied: tom cannot read/)
     }
     const holder = clientOf({ token })
     assert.ok(await holder.get('a/1'))
@@ -245,9 +245,9 @@ describe('the rights of users', () => {
     )
     await assert.rejects(root.issueToken({ ttlMs: 31 * 86_400_000 }), { code: 'INVALID_ARGUMENT' })
     const change = { action: 'setPassword', user: 'tom', password: 'other' } as const
-    await assert.rejects(holder.changeRights(change), /a token is not enough/)
+    await assert.rejects(holder.changeRights(change), /cannot change your password with a token/)
     await root.changeRights(change)
-    await assert.rejects(holder.get('a/1'), { code: 'UNAUTHENTICATED', message: /ask for a new one/ })
+    await assert.rejects(holder.get('a/1'), { code: 'UNAUTHENTICATED', message: /request a new token/ })
     await assert.rejects(holder.issueToken(), { code: 'UNAUTHENTICATED' })
     await root.changeRights({ action: 'deleteUser', user: 'tom' })
   })
@@ -275,7 +275,7 @@ describe('the rights of users', () => {
     assert.equal((await balsa(...byToken, 'get', 'jobs/1')).text, 'x\n')
     const refused = await balsa(...olga, 'put', 'one key', 'x')
     assert.equal(refused.exitCode, 3)
-    assert.match(refused.errors, /olga has no right to write the key "one key"/)
+    assert.match(refused.errors, /permission denied: olga cannot write key "one key"/)
     await done('role', 'revoke', 'ops', 'one key')
     await done('role', 'delete', 'ops')
     await done('user', 'delete', 'olga')
@@ -299,7 +299,7 @@ describe('the rights of users', () => {
       roles.map(({ name }) => name),
       ['reader', 'writer'],
     )
-    await assert.rejects(root.changeRights({ action: 'deleteUser', user: 'root' }), /root is needed/)
+    await assert.rejects(root.changeRights({ action: 'deleteUser', user: 'root' }), /cannot delete the root user/)
     await root.changeRights({ action: 'disable' })
     assert.ok(await clientOf(undefined).get('b'))
   })

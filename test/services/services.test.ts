@@ -110,7 +110,7 @@ describe('the services of a node', () => {
 
   it('give up an answer to many keys that gets too large, whichever way it was asked for', async () => {
     const keys = Array<Buffer>(5).fill(Buffer.from('large'))
-    const wanted = /the answer would have more than 4194304 bytes: ask for fewer keys at a time$/
+    const wanted = /the response would exceed 4194304 bytes: request fewer keys at a time$/
     const { revision } = await client.put('other', '')
     for (const options of [{}, { consistency: 'stale' }, { revision }] as const) {
       await assert.rejects(client.getMany(keys, options), { code: 'INVALID_ARGUMENT', message: wanted })

@@ -69,7 +69,7 @@ describe('a node that is asked for a token', () => {
       assert.deepEqual(issuer.userOf(issued.token), { name: 'web', expiresAtMs: issued.expiresAtMs })
     }
     assert.match(await issuer.refusalOf(basic('web:pw'), 720 * HOUR + 1), /30 days/)
-    assert.match(await issuer.refusalOf(basic('web:other')), /password is wrong/)
+    assert.match(await issuer.refusalOf(basic('web:other')), /invalid user name or password/)
   })
 
   it('makes one from a token that ends no later', async () => {
@@ -83,8 +83,8 @@ describe('a node that is asked for a token', () => {
   it('makes none for who has no password, or is nobody', async () => {
     const issuer = new Issuer(rightsOf({ certified: Buffer.alloc(0), root: Buffer.alloc(50, 1) }))
     assert.match(await issuer.refusalOf({ peerName: 'certified' }), /certified has no password/)
-    assert.match(await issuer.refusalOf({}), /asks who you are/)
-    assert.match(await issuer.refusalOf({ isNode: true }), /asks who you are/)
+    assert.match(await issuer.refusalOf({}), /authentication required/)
+    assert.match(await issuer.refusalOf({ isNode: true }), /authentication required/)
     assert.match(await new Issuer(rightsOf({})).refusalOf(basic('web:pw')), /no users/)
   })
 

@@ -149,7 +149,7 @@ describe('restoring', () => {
     assert.equal(revision, 5)
     for (const firstRevision of [4, Number.MAX_SAFE_INTEGER]) {
       const refused = restore(`at ${firstRevision}`, pieces(file), { firstRevision })
-      await assert.rejects(refused, /cannot begin at revision \d+: the backup is at revision 4/)
+      await assert.rejects(refused, /cannot start at revision \d+: the backup is at revision 4/)
     }
   })
 
@@ -162,7 +162,7 @@ describe('restoring', () => {
     for (const id of members) {
       await assert.rejects(open('half', id), (error) => {
         assert.ok(error instanceof WrongDirectoryError, String(error))
-        return /holds an unfinished restore/.test(error.message)
+        return /contains an unfinished restore/.test(error.message)
       })
     }
     await assert.rejects(restore('half', pieces(file)), /is not empty/)

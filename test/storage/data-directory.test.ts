@@ -192,7 +192,7 @@ describe('data directory', () => {
     const withState = new MemoryDisk()
     await opened(withState, ({ stateStore }) => stateStore.write([[Buffer.from('k'), Buffer.from('v')]]))
     withState.removeFile('identity')
-    await assert.rejects(openDataDirectory(withState, N1), isDamage(/there is a state/))
+    await assert.rejects(openDataDirectory(withState, N1), isDamage(/the state is not empty/))
   })
 
   it("refuses another node's, another cluster's, and another format's", async () => {
@@ -214,14 +214,14 @@ describe('data directory', () => {
       /has format version 4; this version of Balsa reads version 3.* wrote it, or a newer one\.$/,
     )
     await disk.replaceFile('identity', encodeChecked({ formatVersion: 2, somethingOld: true }))
-    await refused({}, /has format version 2; this version of Balsa reads version 3.* which migrates it\.$/)
+    await refused({}, /has format version 2; this version of Balsa reads version 3.* to migrate it\.$/)
   })
 
   it('refuses lost and broken files beside the log', async () => {
     for (const [damage, message] of [
-      [(disk) => flip(disk, 'identity', 30), /identity in memory is broken/],
-      [(disk) => flip(disk, 'peers', 1), /peers in memory is broken/],
-      [async (disk) => disk.removeFile('peers'), /peers in memory is missing/],
+      [(disk) => flip(disk, 'identity', 30), /identity in memory is corrupt/],
+      [(disk) => flip(disk, 'peers', 1), /peers file in memory is corrupt/],
+      [async (disk) => disk.removeFile('peers'), /peers file in memory is missing/],
       [(disk) => disk.removeDatabase('log'), /memory\/log is missing/],
       [(disk) => disk.removeDatabase('state-1'), /memory\/state-1 is missing/],
     ] satisfies [(disk: MemoryDisk) => Promise<void>, RegExp][]) {
@@ -248,10 +248,10 @@ describe('data directory', () => {
         checkAnchor(state, await logStore.open({ tailBytes: 0, anchorIndex: state.index }), path)
       }
       for (const [state, message] of [
-        [{ index: 6, term: 3, checksum: 1 }, /up to entry 6, but the log ends with entry 5/],
+        [{ index: 6, term: 3, checksum: 1 }, /up to entry 6, but the log ends at entry 5/],
         [
           { index: 2, term: 2, checksum: entries[1]!.checksum },
-          /entry 2 of term 2 .* in the log entry 2 is of term 3/,
+          /entry 2 of term 2 .* log entry 2 has term 3/,
         ],
         [{ index: 2, term: 3, checksum: 1 }, /checksum 00000001/],
       ] as const) {
@@ -260,7 +260,7 @@ describe('data directory', () => {
       }
       const recovered = await logStore.open(ALL)
       const cut = { ...recovered, boundary: endOf(entries), anchor: undefined }
-      assert.throws(() => checkAnchor(LOG_START, cut, path), isDamage(/the log begins after entry 5/))
+      assert.throws(() => checkAnchor(LOG_START, cut, path), isDamage(/the log starts after entry 5/))
     })
   })
 })

@@ -13,7 +13,7 @@ import { CrashHere, FailingDisk } from '../support/failing-disk.ts'
 import { MemoryDisk } from '../support/memory-disk.ts'
 
 const OPTIONS = { createIfMissing: true, writeBufferSize: 1 << 20, cacheSize: 1 << 20 }
-const ALL = { tailBytes: 1 << 20, anchorIndex: 0, cutStepBytes: 1 }
+const ALL = { tailBytes: 1 << 20, anchorIndex: 0, trimStepBytes: 1 }
 
 /** Five records of four entries each. */
 const LOG = commands(LOG_START, 1, 20, 40)
@@ -190,7 +190,7 @@ describe('a log that is cut (§5)', () => {
           .batch()
           .put(indexKey(5), concatEntries(LOG.slice(4, 8)))
           .write({ sync: true }),
-      /begins with entry 5, where entry 13 was expected/,
+      /starts at entry 5, but entry 13 was expected/,
     ],
     [
       'the first record behind the cut is gone',
@@ -203,7 +203,7 @@ describe('a log that is cut (§5)', () => {
         const other = commands({ ...positionAt(LOG, 12), checksum: 77 }, 1, 4, 40)
         return database.batch().put(indexKey(13), concatEntries(other)).write({ sync: true })
       },
-      /entry 13 is broken/,
+      /entry 13 is corrupt/,
     ],
   ]
   for (const [what, damage, message] of damages) {

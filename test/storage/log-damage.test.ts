@@ -106,11 +106,11 @@ describe('a log of a newer version', () => {
     const refusals: [Uint8Array, RegExp][] = [
       [
         entryOfNewKind(),
-        /not damaged, but entry 9 is of kind 99, .* newer version of Balsa, which is needed/,
+        /not damaged, but entry 9 has unknown kind 99: .* newer version of Balsa, which is needed/,
       ],
       [
         entryOfNewLevel(),
-        /not damaged, but its cluster has gone on to feature level \d+, .* use a newer version/,
+        /not damaged, but the cluster is at feature level \d+, .* use a newer version/,
       ],
     ]
     for (const [entry, words] of refusals) {
@@ -139,7 +139,7 @@ describe('a damaged log', () => {
       flipped[position]! ^= 1 << (position % 8)
       await assertRefused(
         ({ database }) => put(database, indexKey(5), flipped),
-        /record of entry 5 is broken/,
+        /record for entry 5 is corrupt/,
       )
     }
   })
@@ -162,28 +162,28 @@ describe('a damaged log', () => {
     await assertRefused(({ database }) => remove(database, 5), /entries 5 to 8 are missing/)
     await assertRefused(
       ({ database }) => remove(database, 9),
-      /ends with entry 8, but entry 12 had been written/,
+      /ends at entry 8, but entry 12 had been written/,
     )
     const shorter = concatEntries(LOG.slice(4, 7))
     await assertRefused(({ database }) => put(database, indexKey(5), shorter), /entries 8 to 8 are missing/)
     const lastShorter = concatEntries(LOG.slice(8, 11))
-    await assertRefused(({ database }) => put(database, indexKey(9), lastShorter), /ends with entry 11/)
+    await assertRefused(({ database }) => put(database, indexKey(9), lastShorter), /ends at entry 11/)
     await assertRefused(({ database }) => put(database, indexKey(5), new Uint8Array(0)), /entry 5 is empty/)
     const elsewhere = concatEntries(LOG.slice(8))
     await assertRefused(({ database }) => put(database, indexKey(5), elsewhere), /checksum of entry 9/)
     await assertRefused(({ database }) => put(database, indexKey(13), elsewhere), /entry 9/)
     await assertRefused(
       ({ database }) => put(database, indexKey(7), elsewhere),
-      /a record begins with entry 7/,
+      /a record starts at entry 7/,
     )
-    await assertRefused(({ database }) => put(database, Buffer.of(0, 1), elsewhere), /whose key is no index/)
+    await assertRefused(({ database }) => put(database, Buffer.of(0, 1), elsewhere), /whose key is not an index/)
   })
 
   it('is refused where an older, whole record stands in the place of the last', async () => {
     const older = commands(positionAt(LOG, 8), 2, 4, 64)
     await assertRefused(
       ({ database }) => put(database, indexKey(9), concatEntries(older)),
-      /last entry 12 is not the one that had been written/,
+      /last entry \(12\) does not match the one that was written/,
     )
   })
 
@@ -191,14 +191,14 @@ describe('a damaged log', () => {
     const fallen = sealEntries(positionAt(LOG, 8), 1, [{ kind: EntryKind.NoOp, data: new Uint8Array(0) }])
     await assertRefused(
       ({ database }) => put(database, indexKey(9), concatEntries(fallen)),
-      /begins with entry 9 of term 1, after term 2/,
+      /starts at entry 9 of term 1, after term 2/,
     )
   })
 
   it('is refused where the state record does not fit the entries', async () => {
     await assertRefused(
       ({ database }) => putState(database, { firstIndex: 2 }),
-      /says that it begins with entry 2/,
+      /says that it starts at entry 2/,
     )
     await assertRefused(
       ({ database }) => putState(database, { membershipIndex: 3 }),
@@ -210,20 +210,20 @@ describe('a damaged log', () => {
   it('is refused where it is behind its mark', async () => {
     await assertRefused(
       ({ disk }) => putMark(disk, 5, 2, 'n2'),
-      /ends with batch 4, but batch 5 had been written/,
+      /ends at batch 4, but batch 5 had been written/,
     )
     await assertRefused(
       ({ disk }) => putMark(disk, 4, 3, 'n2'),
-      /knows of term 2, but term 3 had been written/,
+      /is at term 2, but term 3 had been written/,
     )
     await assertRefused(({ disk }) => putMark(disk, 4, 2, 'n3'), /a vote for n2, but a vote for n3/)
     await assertRefused(
       async ({ database }) => putState(database, { batchNumber: 3, currentTerm: 1, votedFor: 'n1' }),
-      /ends with batch 3/,
+      /ends at batch 3/,
     )
     await assertRefused(
       async ({ database }) => putState(database, { currentTerm: 3 }),
-      /with batch 4 the log has term 3 and a vote for n2/,
+      /at batch 4 the log has term 3 and a vote for n2/,
     )
     await assertRefused(
       ({ database }) => putState(database, { batchNumber: 5, votedFor: undefined }),
@@ -232,11 +232,11 @@ describe('a damaged log', () => {
   })
 
   it('is refused where the mark is missing, or broken in both slots', async () => {
-    await assertRefused(async ({ disk }) => disk.removeFile('mark'), /mark in memory is missing, or broken/)
+    await assertRefused(async ({ disk }) => disk.removeFile('mark'), /mark in memory is missing, or corrupt/)
     await assertRefused(async ({ disk }) => {
       await breakSlot(disk, 0)
       await breakSlot(disk, 1)
-    }, /mark in memory is missing, or broken/)
+    }, /mark in memory is missing, or corrupt/)
     await assertRefused(
       ({ disk }) => disk.replaceFile('mark', new Uint8Array(10)),
       /mark in memory is missing/,

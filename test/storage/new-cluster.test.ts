@@ -115,7 +115,7 @@ function crashes(): Record<string, number> {
       outcomes.after++
     } catch (error) {
       assert.ok(error instanceof WrongDirectoryError, String(error))
-      assert.match(error.message, /is not finished. `balsa recover --data DIR --force-new-cluster --yes`/)
+      assert.match(error.message, /was interrupted. Run `balsa recover --data DIR --force-new-cluster --yes`/)
       outcomes.between++
       machine.end(false)
       machine.run(force)
@@ -149,6 +149,6 @@ describe('a new cluster of one surviving directory', () => {
     outsidePromises(() => {
       const machine = new Machine(1)
       machine.run(async (disk, process) => (await load(disk, process)).directory.close())
-      assert.throws(() => machine.run(force), /holds nothing yet/)
+      assert.throws(() => machine.run(force), /has no data yet/)
     }))
 })

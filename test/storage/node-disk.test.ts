@@ -101,7 +101,7 @@ describe('NodeDisk', () => {
     const database = await disk.openDatabase('log', OPTIONS)
     await assert.rejects(disk.openDatabase('log', OPTIONS), (error: unknown) => {
       assert.ok(error instanceof WrongDirectoryError)
-      assert.match(error.message, /another process uses this directory/)
+      assert.match(error.message, /another process is using this directory/)
       return true
     })
     await database.close()

@@ -27,7 +27,7 @@ export class MemoryDisk implements Disk {
 
   async openDatabase(name: string, options: DatabaseOptions): Promise<Database> {
     if (this.#locks.has(name)) {
-      throw new WrongDirectoryError(`${name}: another process uses this directory`)
+      throw new WrongDirectoryError(`${name}: another process is using this directory`)
     }
     let rows = this.#databases.get(name)
     if (rows === undefined) {

@@ -39,7 +39,7 @@ describe('a test cluster', () => {
       [{ nodes: 0 }, /from 1 to 7, not 0/],
       [{ nodes: '3' }, /not '3'/],
       [{ settings: null }, /settings must be an object/],
-      [{ settings: { listen: '127.0.0.1:0' } }, /leave out the setting listen/],
+      [{ settings: { listen: '127.0.0.1:0' } }, /remove the setting listen/],
     ] as const)
       await assert.rejects(startTestCluster(options as TestClusterOptions), {
         code: 'INVALID_ARGUMENT',

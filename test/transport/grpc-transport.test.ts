@@ -112,7 +112,7 @@ describe('the gRPC transport', () => {
     lab.front('n2').target = (mute.address() as AddressInfo).port
     const n1 = await lab.start('n1', { electionMs: ELECTION_MS })
     await lab.until('it says so', () => n1.heard.events.length > 0)
-    assert.match(n1.heard.events[0]!, /^lost n2: n2 at 127.0.0.1:\d+ did not finish its Hello within 500 ms$/)
+    assert.match(n1.heard.events[0]!, /^lost n2: n2 at 127.0.0.1:\d+ did not complete the handshake within 500 ms$/)
     await lab.until('it tries again', () => sockets.size === 1)
     const n2 = await lab.start('n2')
     await lab.until('they are connected', () => n1.heard.isConnected('n2') && n2.heard.isConnected('n1'))
@@ -222,7 +222,7 @@ describe('the gRPC transport', () => {
       return !n2.heard.isConnected('n1')
     })
     assert(sent < 1000, `gave up after ${sent} frames`)
-    assert.match(n2.heard.events.at(-1)!, /^lost n1: n1 does not keep up/)
+    assert.match(n2.heard.events.at(-1)!, /^lost n1: n1 is not keeping up/)
     call.resume()
     await lab.until('the dialer is told', () => error() !== undefined)
   })
@@ -242,7 +242,7 @@ describe('the gRPC transport', () => {
     later.call.write(GARBAGE)
     await lab.until('the stream is closed', () => later.error() !== undefined)
     assert.deepEqual(n2.heard.messages, [heartbeat('n1', 'n2', 1)])
-    assert.match(n2.heard.events.at(-1)!, /^lost n1: n1 sent an invalid frame of the peer protocol: /)
+    assert.match(n2.heard.events.at(-1)!, /^lost n1: n1 sent an invalid peer protocol frame: /)
 
     const n1 = await lab.start('n1')
     await lab.until('a real one connects', () => n1.heard.isConnected('n2') && n2.heard.isConnected('n1'))
@@ -258,7 +258,7 @@ describe('the gRPC transport', () => {
     const n1 = await lab.start('n1', { electionMs: 60_000 })
     await lab.until('it has tried three times', () => streams === 3)
     assert.deepEqual(n1.heard.admitted, [])
-    assert.match(n1.heard.events.join(), /^lost n2: n2 sent an invalid frame of the peer protocol: [^,]+$/)
+    assert.match(n1.heard.events.join(), /^lost n2: n2 sent an invalid peer protocol frame: [^,]+$/)
   })
 
   it('takes a stream for lost that carries a message in the name of another node', async (t) => {
@@ -269,7 +269,7 @@ describe('the gRPC transport', () => {
     call.write(encodePeerFrame([heartbeat('n3', 'n2', 1)]))
     await lab.until('the stream is closed', () => error() !== undefined)
     assert.deepEqual(n2.heard.messages, [])
-    assert.match(n2.heard.events.at(-1)!, /^lost n1: n1 sent a message from n3 to n2 to n2/)
+    assert.match(n2.heard.events.at(-1)!, /^lost n1: n1 sent n2 a message addressed from n3 to n2/)
   })
 
   it('tells both sides that the other one lives while a long frame comes in piece by piece', async (t) => {
@@ -323,7 +323,7 @@ describe('the gRPC transport', () => {
     await lab.until('it is refused', () => frames.length === 1)
     const refusal = decodePeerFrame(frames[0]!).hello!
     assert.deepEqual([refusal.from, refusal.to], ['n2', 'n7'])
-    assert.match(refusal.refusal, /^n7 is not among the members that n2 knows \(n1\): add it to the cluster/)
+    assert.match(refusal.refusal, /^n7 is not among the members known to n2 \(n1\): add it to the cluster/)
   })
 
   it('refuses a node of the version before, whose snapshots are of other rows', async (t) => {

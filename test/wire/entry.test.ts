@@ -84,7 +84,7 @@ describe('sealing', () => {
 
   it('refuses a kind that does not exist', () => {
     const unknown = { kind: 99 as EntryKind, data: Buffer.alloc(0) }
-    assert.throws(() => sealEntries(LOG_START, 1, [unknown]), /entry 1 is of kind 99, which this version/)
+    assert.throws(() => sealEntries(LOG_START, 1, [unknown]), /entry 1 has unknown kind 99: /)
   })
 })
 
@@ -174,14 +174,14 @@ describe('decoding', () => {
     assert.equal(decodeEntries(after(6, 4), 0).length, 2)
     assert.throws(() => decodeEntries(after(7, 4), 0), /entry 7 follows entry 5/)
     assert.throws(() => decodeEntries(after(5, 4), 0), /entry 5 follows entry 5/)
-    assert.throws(() => decodeEntries(after(6, 3), 0), /entry 6 is of term 3, the one before it of term 4/)
+    assert.throws(() => decodeEntries(after(6, 3), 0), /entry 6 has term 3, but the previous entry has term 4/)
     assert.throws(() => decodeEntries(forge(0, 0, 0, 0, ''), 0), WireError)
   })
 
   it('says of which kind an entry is that it does not know', () => {
     assert.throws(
       () => decodeEntries(forge(0, 17, 1, 9, 'x'), 0),
-      /^WireError: entry 17 is of kind 9, which this version does not know: it was written by a newer/,
+      /^WireError: entry 17 has unknown kind 9: it was written by a newer/,
     )
   })
 

@@ -140,7 +140,7 @@ describe('errors over the wire', () => {
       const bytes = oracleOf('ErrorDetail').serialize({ code: 77, message: 'the future', notExecuted })
       const got = toError(decodeErrorDetail(bytes), { write: true })
       assert.equal(got.code, 'UNAVAILABLE')
-      assert.match(got.message, /error code 77, which this version does not know: the future/)
+      assert.match(got.message, /unknown error code 77: the future/)
       assert.equal(got.outcomeUnknown, !notExecuted)
     }
   })

@@ -63,9 +63,9 @@ describe('client frames', () => {
     assert.deepEqual(
       refused.map(({ id, error }) => [id, error.message]),
       [
-        [2, 'the request has a read context, which this version does not know'],
-        [3, 'the request asks for the consistency 9, which this version does not know'],
-        [4, 'the request is of a kind that this version does not know'],
+        [2, 'this version does not support a read context'],
+        [3, 'unknown consistency level 9'],
+        [4, 'unknown request type'],
       ],
     )
   })
@@ -147,7 +147,7 @@ describe('messages of very many tiny items', () => {
     )
     assert.deepEqual(
       refused.map(({ id, error }) => [id, error.message]),
-      [[2, 'a request has at most 10000 keys: split it']],
+      [[2, 'a request can have at most 10000 keys: split it']],
     )
   })
 
@@ -170,7 +170,7 @@ describe('messages of very many tiny items', () => {
 describe('peer frames', () => {
   it('with a message that is not known are refused', () => {
     const frame = oracleOf('PeerFrame').serialize({ messages: [{ from: 'n1', to: 'n2', term: 1 }] })
-    assert.throws(() => decodePeerFrame(frame), /a message has no body that this version knows/)
+    assert.throws(() => decodePeerFrame(frame), /a message has a missing or unknown body/)
   })
 
   it('may have the fields of a message in any order', () => {

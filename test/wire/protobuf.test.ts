@@ -40,8 +40,8 @@ describe('varints', () => {
     assert.equal(hex('8100').uint(), 1)
     assert.equal(hex('81808080808080808000').uint(), 1)
     assert.throws(() => hex('8180808080808080808000').uint(), /longer than ten bytes/)
-    assert.throws(() => hex('80').uint(), /ends within a number/)
-    assert.throws(() => hex('').uint(), /ends within a number/)
+    assert.throws(() => hex('80').uint(), /truncated number/)
+    assert.throws(() => hex('').uint(), /truncated number/)
   })
 
   it('are made of whole numbers from 0 to 2^53 − 1 only', () => {
@@ -146,7 +146,7 @@ describe('the reader', () => {
     reader.tag()
     const nested = reader.nested()
     nested.tag()
-    assert.throws(() => nested.bytes(), /ends within a field/)
+    assert.throws(() => nested.bytes(), /truncated field/)
   })
 
   it('refuses tags and wire types that there are not', () => {
@@ -155,8 +155,8 @@ describe('the reader', () => {
     assert.throws(() => hex('ffffffffff01').tag(), /invalid tag/)
     for (const wireType of [3, 4, 6, 7])
       assert.throws(() => hex('0000').skip(8 | wireType), /unknown wire type/)
-    assert.throws(() => hex('000000').skip(WireType.Fixed32), /ends within a field/)
-    assert.throws(() => hex('00000000000000').skip(WireType.Fixed64), /ends within a field/)
+    assert.throws(() => hex('000000').skip(WireType.Fixed32), /truncated field/)
+    assert.throws(() => hex('00000000000000').skip(WireType.Fixed64), /truncated field/)
   })
 
   it('gives views, but for what is empty', () => {

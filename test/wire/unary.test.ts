@@ -316,9 +316,9 @@ describe('tokens', () => {
 describe('what a request asks for and this version does not do', () => {
   const cases: [string, (bytes: Uint8Array) => unknown, object, RegExp][] = [
     ['GetRequest', getRequest.decode, { readContext: Buffer.from('x') }, /a read context/],
-    ['GetRequest', getRequest.decode, { consistency: 7 }, /consistency 7/],
+    ['GetRequest', getRequest.decode, { consistency: 7 }, /consistency level 7/],
     ['GetManyRequest', getManyRequest.decode, { readContext: Buffer.from('x') }, /a read context/],
-    ['PutRequest', putRequest.decode, { lease: '9223372036854775808' }, /a lease is at most 2\^63 - 1/],
+    ['PutRequest', putRequest.decode, { lease: '9223372036854775808' }, /a lease id must be at most 2\^63 - 1/],
     ['CompareAndSwapRequest', compareAndSwapRequest.decode, { absent: false }, /must be true/],
     ['CompareAndSwapRequest', compareAndSwapRequest.decode, { newValue: Buffer.from('x') }, /no condition/],
   ]

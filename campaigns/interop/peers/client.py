@@ -55,7 +55,7 @@ def expect(actual, expected):
 
 
 def failure_of(call):
-    """The error that a call ends with."""
+    """Returns the error that a call fails with."""
     try:
         call()
     except grpc.RpcError as error:

@@ -57,7 +57,7 @@ function realTimeAnomalies(history: readonly Transaction[], graph: Graph<Depende
   if (late.length === 0) return []
   const path = shortestPath(graph, late, (node, start) => history[node]!.return < history[start]!.call)
   const [first, last] = [path[0]!.from, path.at(-1)!.to]
-  const explanation = `${path.map(reasonOf).join('; ')}; but T${last} was answered before T${first} began`
+  const explanation = `${path.map(reasonOf).join('; ')}; but T${last} returned before T${first} started`
   return [
     { name: 'stale order (real time)', explanation, transactions: [...path.map(({ from }) => from), last] },
   ]

@@ -24,8 +24,8 @@ export const COMPACTION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/history/past.ts',
-        find: `  if (asked < compactedRevision) {\n`,
-        replace: `  if (asked < compactedRevision && asked < 0) {\n`,
+        find: `  if (requested < compactedRevision) {\n`,
+        replace: `  if (requested < compactedRevision && requested < 0) {\n`,
       },
     ],
     caughtBy: HISTORY,
@@ -36,8 +36,8 @@ export const COMPACTION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/history/past.ts',
-        find: `  if (asked < compactedRevision) {\n`,
-        replace: `  if (asked <= compactedRevision && compactedRevision > 0) {\n`,
+        find: `  if (requested < compactedRevision) {\n`,
+        replace: `  if (requested <= compactedRevision && compactedRevision > 0) {\n`,
       },
     ],
     caughtBy: HISTORY,
@@ -49,8 +49,8 @@ export const COMPACTION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/rows/cleaning.ts',
-        find: `          directory.guard(cells.place(cell))\n`,
-        replace: `          directory.release(cells.place(cell))\n`,
+        find: `          directory.markTombstone(cells.location(cell))\n`,
+        replace: `          directory.release(cells.location(cell))\n`,
       },
     ],
     caughtBy: CLEANING,
@@ -62,7 +62,7 @@ export const COMPACTION: readonly Mutant[] = [
       {
         file: 'src/kv/rows/cleaning.ts',
         find: `        if (cells.isDeleted(cell)) {\n`,
-        replace: `        if (cells.isDeleted(cell) || (place !== 0 && cells.createRevision(cell) === revision)) {\n`,
+        replace: `        if (cells.isDeleted(cell) || (location !== 0 && cells.createRevision(cell) === revision)) {\n`,
       },
     ],
     caughtBy: HISTORY,
@@ -73,8 +73,8 @@ export const COMPACTION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/key-space.ts',
-        find: `    let numbers: ChangeNumbers = { revision, createRevision: revision, version: 1, lease }\n`,
-        replace: `    let numbers: ChangeNumbers = { revision, createRevision: revision, version: cell === 0 ? 1 : 2, lease }\n`,
+        find: `    let metadata: ChangeMetadata = { revision, createRevision: revision, version: 1, lease }\n`,
+        replace: `    let metadata: ChangeMetadata = { revision, createRevision: revision, version: cell === 0 ? 1 : 2, lease }\n`,
       },
     ],
     caughtBy: HISTORY,
@@ -85,8 +85,8 @@ export const COMPACTION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/index/replaced.ts',
-        find: `if (older === 0 || this.#replaced.revision(older) <= this.#revision)`,
-        replace: `if (older === 0 || this.#replaced.revision(older) < this.#revision)`,
+        find: `if (older === 0 || this.#undoLog.revision(older) <= this.#revision)`,
+        replace: `if (older === 0 || this.#undoLog.revision(older) < this.#revision)`,
       },
     ],
     caughtBy: HISTORY,
@@ -127,13 +127,13 @@ export const COMPACTION: readonly Mutant[] = [
       },
       {
         file: 'src/kv/key-space.ts',
-        find: `  tidy(): boolean {\n    return this.#cleaning.step()\n`,
-        replace: `  tidy(compactedRevision: number): boolean {\n    return this.#cleaning.step(compactedRevision)\n`,
+        find: `  tidy(): boolean {\n    return this.#cleaner.step()\n`,
+        replace: `  tidy(compactedRevision: number): boolean {\n    return this.#cleaner.step(compactedRevision)\n`,
       },
       {
         file: 'src/kv/rows/cleaning.ts',
         find: `  step(): boolean {\n`,
-        replace: `  step(compactedRevision: number): boolean {\n    this.#compactedRevision = compactedRevision\n    this.#written = this.#parts.replaced.end\n`,
+        replace: `  step(compactedRevision: number): boolean {\n    this.#compactedRevision = compactedRevision\n    this.#written = this.#deps.undoLog.end\n`,
       },
     ],
     caughtBy: CLEANING,
@@ -146,7 +146,7 @@ export const COMPACTION: readonly Mutant[] = [
       {
         file: 'src/kv/state-machine.ts',
         find: `early: rows, final: final()`,
-        replace: `early: [...leaving, ...rows], final: final()`,
+        replace: `early: [...obsolete, ...rows], final: final()`,
       },
     ],
     caughtBy: CLEANING,
@@ -157,7 +157,7 @@ export const COMPACTION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/rows/cleaning.ts',
-        find: `this.#guardsUpTo > 0 || `,
+        find: `this.#tombstonesUpTo > 0 || `,
         replace: ``,
       },
     ],
@@ -182,8 +182,8 @@ export const COMPACTION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/rows/loading.ts',
-        find: `    cells.setReplaced(cell, line)\n`,
-        replace: `    if (before === 0) cells.setReplaced(cell, line)\n`,
+        find: `    cells.setUndoRef(cell, ref)\n`,
+        replace: `    if (before === 0) cells.setUndoRef(cell, ref)\n`,
       },
     ],
     caughtBy: HISTORY,
@@ -194,8 +194,8 @@ export const COMPACTION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/rows/cleaning.ts',
-        find: `    replaced.setPlace(line, moved)\n`,
-        replace: `    if (line === newest) replaced.setPlace(line, moved)\n`,
+        find: `    undoLog.setLocation(ref, moved)\n`,
+        replace: `    if (ref === newest) undoLog.setLocation(ref, moved)\n`,
       },
     ],
     caughtBy: CLEANING,

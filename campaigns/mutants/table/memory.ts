@@ -45,7 +45,7 @@ export const MEMORY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/commands.ts',
-        find: `outcome.current && detached(outcome.current)`,
+        find: `outcome.current && copyEntry(outcome.current)`,
         replace: `outcome.current`,
       },
       {
@@ -55,8 +55,8 @@ export const MEMORY: readonly Mutant[] = [
       },
       {
         file: 'src/kv/commands.ts',
-        find: `import { answerResult, detached, type Session, type Sessions, unknownSession } from './sessions.ts'\n`,
-        replace: `import { answerResult, type Session, type Sessions, unknownSession } from './sessions.ts'\n`,
+        find: `import { toCommandResult, copyEntry, type Session, type Sessions, unknownSession } from './sessions.ts'\n`,
+        replace: `import { toCommandResult, type Session, type Sessions, unknownSession } from './sessions.ts'\n`,
       },
     ],
     caughtBy: tests('kv/key-space'),

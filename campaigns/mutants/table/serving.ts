@@ -21,8 +21,8 @@ export const SERVING: readonly Mutant[] = [
     edits: [
       {
         file: 'src/client/dispatch/calls.ts',
-        find: `    if (this.outcomeUnknown) {\n      return new OutcomeUnknownError(\n        \`no answer`,
-        replace: `    if (this.outcomeUnknown && this.timeoutMs < 0) {\n      return new OutcomeUnknownError(\n        \`no answer`,
+        find: `    if (this.outcomeUnknown) {\n      return new OutcomeUnknownError(\n        \`no response`,
+        replace: `    if (this.outcomeUnknown && this.timeoutMs < 0) {\n      return new OutcomeUnknownError(\n        \`no response`,
       },
     ],
     caughtBy: tests('client/outcomes'),

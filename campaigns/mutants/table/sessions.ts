@@ -9,8 +9,8 @@ export const SESSIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/state-machine.ts',
-        find: `      this.#sessions.passTime(clusterTimeMs)\n`,
-        replace: `      this.#sessions.passTime(Math.round(clusterTimeMs + performance.now()))\n`,
+        find: `      this.#sessions.advanceTime(clusterTimeMs)\n`,
+        replace: `      this.#sessions.advanceTime(Math.round(clusterTimeMs + performance.now()))\n`,
       },
     ],
     caughtBy: simulation(3),
@@ -22,7 +22,7 @@ export const SESSIONS: readonly Mutant[] = [
       {
         file: 'src/kv/key-space.ts',
         find: `    if (cells.valueLength(cell) === 0) return NO_VALUE\n`,
-        replace: `    if (cells.valueLength(cell) === 0 || (cells.cached(cell) === 0 && this.#new.bytes > 0)) return NO_VALUE\n`,
+        replace: `    if (cells.valueLength(cell) === 0 || (cells.cached(cell) === 0 && this.#newRows.bytes > 0)) return NO_VALUE\n`,
       },
     ],
     caughtBy: simulation(3),
@@ -34,8 +34,8 @@ export const SESSIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/sessions.ts',
-        find: `    if (answer !== undefined) return { outcome: 'duplicate', answer }\n`,
-        replace: `    if (answer !== undefined && answer.sequence > sequence) return { outcome: 'duplicate', answer }\n`,
+        find: `    if (response !== undefined) return { outcome: 'duplicate', response }\n`,
+        replace: `    if (response !== undefined && response.sequence > sequence) return { outcome: 'duplicate', response }\n`,
       },
     ],
     caughtBy: simulation(3),
@@ -46,8 +46,8 @@ export const SESSIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/sessions.ts',
-        find: `    this.#answers.set(answer.sequence, answer)\n`,
-        replace: `    this.#answers.clear()\n    this.#answers.set(answer.sequence, answer)\n`,
+        find: `    this.#responses.set(response.sequence, response)\n`,
+        replace: `    this.#responses.clear()\n    this.#responses.set(response.sequence, response)\n`,
       },
     ],
     caughtBy: simulation(3),
@@ -59,8 +59,8 @@ export const SESSIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/commands.ts',
-        find: `    this.#sessions.keep(session, answer)\n`,
-        replace: `    if (succeeded) this.#sessions.keep(session, answer)\n`,
+        find: `    this.#sessions.keep(session, response)\n`,
+        replace: `    if (succeeded) this.#sessions.keep(session, response)\n`,
       },
     ],
     caughtBy: tests('kv/sessions'),
@@ -87,7 +87,7 @@ export const SESSIONS: readonly Mutant[] = [
         find:
           `    const sessions = await Sessions.restore(reader, limits)\n` +
           `    if (sessions.hash !== meta.sessionsHash)\n` +
-          `      throw damaged(META_KEY, 'the sessions do not have the hash it names')\n`,
+          `      throw damaged(META_KEY, 'the sessions do not match the stored hash')\n`,
         replace: `    const sessions = new Sessions(limits)\n`,
       },
     ],
@@ -102,7 +102,7 @@ export const SESSIONS: readonly Mutant[] = [
         file: 'src/kv/sessions.ts',
         find:
           `    const session = this.#sessions.get(command.session)\n` +
-          `    if (session === undefined || !session.isOf(command.user))\n` +
+          `    if (session === undefined || !session.belongsTo(command.user))\n` +
           `      return refuse(unknownSession(command.session))\n`,
         replace:
           `    if (!this.#sessions.has(command.session)) this.open(command.session, 0, command.user)\n` +
@@ -118,18 +118,18 @@ export const SESSIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/state-machine.ts',
-        find: `      this.#clusterTimeMs = clusterTimeMs\n      this.#sessions.passTime(clusterTimeMs)\n`,
-        replace: `      this.#sessions.passTime(clusterTimeMs, this.#clusterTimeMs)\n      this.#clusterTimeMs = clusterTimeMs\n`,
+        find: `      this.#clusterTimeMs = clusterTimeMs\n      this.#sessions.advanceTime(clusterTimeMs)\n`,
+        replace: `      this.#sessions.advanceTime(clusterTimeMs, this.#clusterTimeMs)\n      this.#clusterTimeMs = clusterTimeMs\n`,
       },
       {
         file: 'src/kv/sessions.ts',
-        find: `  passTime(clusterTimeMs: number): void {\n`,
-        replace: `  passTime(clusterTimeMs: number, before: number): void {\n`,
+        find: `  advanceTime(clusterTimeMs: number): void {\n`,
+        replace: `  advanceTime(clusterTimeMs: number, before: number): void {\n`,
       },
       {
         file: 'src/kv/sessions.ts',
-        find: `this.#noteStamp(session, clusterTimeMs)\n`,
-        replace: `this.#noteStamp(session, before)\n`,
+        find: `this.#recordTimestamp(session, clusterTimeMs)\n`,
+        replace: `this.#recordTimestamp(session, before)\n`,
       },
     ],
     caughtBy: tests('kv/sessions'),

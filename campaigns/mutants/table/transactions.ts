@@ -35,8 +35,8 @@ export const TRANSACTIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/transactions.ts',
-        find: `if (oneDecides(condition)) return true`,
-        replace: `if (!isEmpty || oneDecides(condition)) return true`,
+        find: `if (isExistenceCheck(condition)) return true`,
+        replace: `if (!isEmpty || isExistenceCheck(condition)) return true`,
       },
     ],
     caughtBy: MODEL,

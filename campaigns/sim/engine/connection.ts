@@ -64,7 +64,7 @@ export class Connection {
     this.#starving = true
     this.network.events.after(this.#patienceMs * this.network.dice.between(1, 1.4), () => {
       const passes = this.network.passes(this.near.host, this.farHost)
-      if (this.#starving && !passes) this.break('nothing was heard for too long')
+      if (this.#starving && !passes) this.break('the connection timed out')
       this.#starving = false
     })
   }
@@ -98,7 +98,7 @@ export class Connection {
     if (other === undefined) return
     if (power) {
       const wait = this.#patienceMs * dice.between(1, 1.4)
-      events.after(wait, () => other.over('nothing was heard for too long'))
+      events.after(wait, () => other.over('the connection timed out'))
     } else {
       other.over('the connection was reset')
     }

@@ -173,7 +173,7 @@ class Mount implements CopyingDisk {
   }
 
   async openDatabase(name: string, options: DatabaseOptions): Promise<Database> {
-    if (this.#locks.has(name)) throw new WrongDirectoryError(`${name}: another process uses this directory`)
+    if (this.#locks.has(name)) throw new WrongDirectoryError(`${name}: another process is using this directory`)
     await this.#io.wait(0.5)
     let files = this.#databases.get(name)
     if (files === undefined) {
@@ -354,12 +354,12 @@ export class Io {
   #failureNow(work: WriteWork, temper: DiskTemper): Error | undefined {
     if (this.#broken !== undefined) return this.#broken
     if (temper.full) {
-      this.#disk.watcher.did(`cannot do it, the disk is full: ${work.what()}`)
+      this.#disk.watcher.did(`fails because the disk is full: ${work.what()}`)
       this.#broken = noSpace()
     } else if (temper.failNext !== undefined) {
       // A sync that failed: the bytes are in the page cache, marked as clean, and may never reach the disk.
       if (temper.failNext === 'sync' && this.#disk.dice.chance(0.6)) work.done(false)
-      this.#disk.watcher.did(`fails at a ${temper.failNext}: ${work.what()}`)
+      this.#disk.watcher.did(`gets a ${temper.failNext} error: ${work.what()}`)
       temper.failNext = undefined
       this.#broken = Object.assign(new Error('IO error: Input/output error'), { code: 'LEVEL_IO_ERROR' })
     }

@@ -141,11 +141,11 @@ export class Network {
     if (!this.passes(near.host, farHost) || (listener === undefined && this.dice.chance(0.3))) {
       connection.isRefused = true
       this.events.after(CONNECT_TIMEOUT_MS * this.dice.between(0.5, 1.5), () =>
-        connection.break(`${address} does not answer`),
+        connection.break(`${address} is unreachable`),
       )
     } else if (listener === undefined || !listener.process.alive) {
       connection.isRefused = true
-      connection.break(`${address} refuses connections`)
+      connection.break(`${address} refused the connection`)
     } else {
       const far = connection.established(listener.process)
       listener.process.deliver(() => listener.handler(far))

@@ -149,7 +149,7 @@ export class LockTaker {
   async #workUnder({ key, token, signal }: Lock, lock: WatchedLock): Promise<void> {
     const grant: Grant = { holder: this.name, process: this.#process, key, token, signal }
     this.#count('granted')
-    this.#world.trace.note(this.name, () => `has ${lock.name} with the token ${token}`)
+    this.#world.trace.note(this.name, () => `acquires ${lock.name} with token ${token}`)
     lock.granted(grant)
     const { clock } = this.#process
     const end = clock.now() + this.#dice.exponential(HOLD_MS)
@@ -162,7 +162,7 @@ export class LockTaker {
     if (!signal.aborted) return
     const { code, message } = signal.reason as BalsaError
     this.#count(`lost ${code}`)
-    this.#world.trace.note(this.name, () => `has lost ${lock.name}: ${message}`)
+    this.#world.trace.note(this.name, () => `loses ${lock.name}: ${message}`)
     if (code === 'ABORTED') lock.deposed(grant)
   }
 

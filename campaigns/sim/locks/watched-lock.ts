@@ -47,7 +47,7 @@ export class WatchedLock {
     for (const other of this.#grants) {
       if (other.signal.aborted) this.#grants.delete(other)
       else if (countsOnIt(other) && countsOnIt(grant))
-        this.#broken(`${nameOf(grant)} gets it while ${nameOf(other)} counts on it`)
+        this.#broken(`${nameOf(grant)} acquired it while ${nameOf(other)} still relies on it`)
     }
     this.#grants.add(grant)
     this.#checkTurn(grant)
@@ -55,32 +55,32 @@ export class WatchedLock {
 
   /** A holder was told that somebody has deleted its place. */
   deposed(grant: Grant): void {
-    if (this.#queue.has(grant.key)) this.#broken(`${nameOf(grant)} loses it, but its place is there`)
+    if (this.#queue.has(grant.key)) this.#broken(`${nameOf(grant)} lost it, but its queue key still exists`)
   }
 
   /** A write of a holder to Balsa was answered. It is refused if the holder no longer has the lock. */
   answered(grant: Grant, succeeded: boolean): void {
-    if (!succeeded && countsOnIt(grant)) this.#broken(`a write of ${nameOf(grant)} is refused`)
+    if (!succeeded && countsOnIt(grant)) this.#broken(`a write by ${nameOf(grant)} was refused`)
   }
 
   /** Writes to a store outside of Balsa, which refuses all tokens that are lower than the greatest that it has seen. */
   writeOutside(grant: Grant): void {
     if (grant.token >= this.#greatest) this.#greatest = grant.token
     else if (countsOnIt(grant))
-      this.#broken(`${nameOf(grant)} is refused outside: there was ${this.#greatest} before`)
+      this.#broken(`${nameOf(grant)} was rejected by the external store, which has seen token ${this.#greatest}`)
   }
 
   #checkTurn(grant: Grant): void {
     if (!countsOnIt(grant)) return
     const [first] = this.#queue.keys()
     if (first === grant.key) return
-    if (this.#queue.has(grant.key)) this.#broken(`${nameOf(grant)} has it before ${first}, who came first`)
-    else this.#broken(`${nameOf(grant)} still counts on it when its place is gone`)
+    if (this.#queue.has(grant.key)) this.#broken(`${nameOf(grant)} acquired it ahead of ${first}, which was queued first`)
+    else this.#broken(`${nameOf(grant)} still relies on it after its queue key was deleted`)
   }
 
   #written(token: number): void {
     const [first] = this.#queue.values()
-    if (token !== first) this.#broken(`a write with the token ${token} counts in the turn of ${first}`)
+    if (token !== first) this.#broken(`a write with token ${token} succeeded while token ${first} held the lock`)
   }
 }
 
@@ -89,5 +89,5 @@ function countsOnIt({ process, signal }: Grant): boolean {
 }
 
 function nameOf({ holder, token }: Grant): string {
-  return `${holder} with the token ${token}`
+  return `${holder} with token ${token}`
 }

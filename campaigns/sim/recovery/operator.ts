@@ -231,9 +231,9 @@ export class Operator {
     old.destroy()
     const began = (machine: StateMachine): void => {
       const { lastRevision } = machine.lineage.ancestors.at(-1)!
-      if (lastRevision < revision) cluster.broken('restores', `revisions after ${lastRevision} are lost`)
+      if (lastRevision < revision) cluster.broken('restores', `revisions after ${lastRevision} were lost`)
       if (mirroring?.archive !== undefined && machine.mirroring.archive === undefined)
-        cluster.broken('archives', 'forced recovery has turned the archive off')
+        cluster.broken('archives', 'forced recovery turned off archiving')
       // The survivor's log may end with entries that were never committed, and so never recorded.
       const passed = machine.lineage.ordinal(lastRevision) - machine.lineage.ordinal(revision)
       for (let i = passed - 1; i >= 0; i--) {

@@ -45,9 +45,9 @@ export function runRecovery(plan: RecoveryPlan, write?: (line: TraceLine) => voi
     for (const { nodes } of world.running) for (const node of nodes) node.heal()
     runMicrotasks()
     if (!world.until(world.events.now + RECOVERY_MS, hasFinished))
-      world.broken('liveness', "the operator's last move does not end")
+      world.broken('liveness', "the operator's last action did not finish")
     if (!world.until(world.events.now + 2 * RECOVERY_MS, begin(expectCopies(world, operator))))
-      world.broken('liveness', 'the last checks do not end')
+      world.broken('liveness', 'the final checks did not finish')
     return resultOf(world, performance.now() - began)
   })
 }

@@ -69,7 +69,7 @@ export class Target {
     return new Promise((resolve, reject) => {
       if (!process.alive) return
       events.after(delay(), () => {
-        let respond = (): void => reject(new UnavailableError(`${LOCATION} does not respond`))
+        let respond = (): void => reject(new UnavailableError(`${LOCATION} is not responding`))
         if (!has('away')) {
           const result = work()
           trace.note(process.name, () => what)
@@ -118,7 +118,7 @@ class MemoryStore implements ObjectStore {
   }
 
   async folders(): Promise<string[]> {
-    throw new Error('the simulation knows its folders')
+    throw new Error('listing directories is not simulated')
   }
 
   async delete(name: string): Promise<void> {

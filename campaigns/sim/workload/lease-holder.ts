@@ -49,7 +49,7 @@ export class LeaseHolder {
   /** A key was changed in the committed log. Its holder only puts it, so it is deleted by the end of its lease. */
   changed({ key, now }: LedgerChange): void {
     const mayExpire = now.value === undefined ? this.#mayExpire.get(key) : undefined
-    if (mayExpire !== undefined && !mayExpire()) this.#world.broken('leases', `${key} has expired too early`)
+    if (mayExpire !== undefined && !mayExpire()) this.#world.broken('leases', `${key} expired too early`)
   }
 
   async #hold(): Promise<void> {

@@ -36,16 +36,16 @@ export function libraryIn(
           return dial(endpoint, watchMethod.path, { ...listener, message })
         },
         status: async (endpoint) => {
-          throw new UnavailableError(`${endpoint} is simulated and has no status`)
+          throw new UnavailableError(`${endpoint} is simulated and does not report status`)
         },
         askMembers: async (endpoint) => {
-          throw new UnavailableError(`${endpoint} is simulated and tells no members`)
+          throw new UnavailableError(`${endpoint} is simulated and does not list members`)
         },
         issueToken: async (endpoint) => {
-          throw new UnavailableError(`${endpoint} is simulated and makes no tokens`)
+          throw new UnavailableError(`${endpoint} is simulated and does not issue tokens`)
         },
         transferLeadership: async (endpoint) => {
-          throw new UnavailableError(`${endpoint} is simulated: a fault has it hand over`)
+          throw new UnavailableError(`${endpoint} is simulated: use a fault to transfer leadership`)
         },
       },
       clock: process.clock,

@@ -50,7 +50,7 @@ export function forBalsa(asked: Asked): Translation {
       return read({ keys: [], range, consistency: 'linearizable', revision: 0 })
     }
     default:
-      throw new Error(`${asked.type} is not translated for Balsa's unary API`)
+      throw new Error(`${asked.type} has no equivalent in Balsa's unary API`)
   }
 }
 
@@ -156,7 +156,7 @@ export function forEtcd(asked: Asked): Translation {
       })
     }
     default:
-      throw new Error(`${asked.type} is not translated for etcd's API`)
+      throw new Error(`${asked.type} has no equivalent in etcd's API`)
   }
 }
 

@@ -113,7 +113,7 @@ export class UnaryClient {
       })
       const timer = this.#process.clock.after(this.#world.plan.timeoutMs, () => {
         call.abort()
-        fail(false, status.DEADLINE_EXCEEDED, 'no response in time')
+        fail(false, status.DEADLINE_EXCEEDED, 'the call timed out')
       })
     })
   }

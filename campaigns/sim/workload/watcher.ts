@@ -70,7 +70,7 @@ export class SimulatedWatcher {
     const [other] = this.#current
     const { watched, previous } = other !== undefined && dice.chance(0.5) ? other.asked : this.#draw()
     const thinkMs = dice.pick([0, 0, 20])
-    this.#world.trace.note(this.#name, () => `${JSON.stringify(watched)} from ${from ?? 'now'} on`)
+    this.#world.trace.note(this.#name, () => `${JSON.stringify(watched)} from ${from ?? 'now'}`)
     const watch = this.#client.watch(watched, { fromRevision: from, previous, timeoutMs: SILENCE_MS })
     const check = new WatchCheck(this.#world, this.#name, watch, { watched, from, previous })
     this.#current.add(check)
@@ -140,7 +140,7 @@ class WatchCheck {
     const { next } = this.#expected
     if (next !== undefined && next.now.revision <= revision)
       this.#broken(
-        `everything up to ${revision} is said to be delivered, without ${describeExpected(next, this.asked.previous)}`,
+        `the watch is at revision ${revision}, but has not delivered ${describeExpected(next, this.asked.previous)}`,
       )
   }
 
@@ -151,16 +151,16 @@ class WatchCheck {
     this.#count(from === undefined ? 'begun now' : 'begun in the past')
     const [least, most] = from === undefined ? [this.#seenBefore, ledger.revision] : [from - 1, from - 1]
     if (revision < least || revision > most)
-      this.#broken(`it begins after ${revision}, not ${least} to ${most}`)
+      this.#broken(`it started after revision ${revision}, expected ${least} to ${most}`)
     return new ExpectedChanges(ledger, watched, revision + 1)
   }
 
   delivered(change: Change): void {
     const got = describeChange(change)
-    this.#world.trace.note(this.#name, () => `is told ${got}`)
+    this.#world.trace.note(this.#name, () => `receives ${got}`)
     const { next } = this.#expected!
     const wanted = next === undefined ? 'nothing' : describeExpected(next, this.asked.previous)
-    if (got !== wanted) this.#broken(`got ${got}; next is ${wanted}`)
+    if (got !== wanted) this.#broken(`got ${got}, expected ${wanted}`)
     this.#expected!.pass()
     this.#count('changes delivered')
   }
@@ -168,12 +168,12 @@ class WatchCheck {
   /** Only a compaction may end a watch. Returns the revision from which another one can go on. */
   failed(error: unknown): number | undefined {
     if (!(error instanceof CompactedError)) {
-      this.#broken(`fails: ${String(error)}`)
+      this.#broken(`failed: ${String(error)}`)
       return undefined
     }
     this.#count('compacted')
     const { compacted } = this.#world.ledger.now
-    if (this.#watch.revision >= compacted) this.#broken(`${error.message}: it is compacted to ${compacted}`)
+    if (this.#watch.revision >= compacted) this.#broken(`${error.message}: history is compacted only to ${compacted}`)
     return error.oldestRevision
   }
 

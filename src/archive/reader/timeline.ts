@@ -106,14 +106,12 @@ export class Timeline {
     }
     if (undated > revision) {
       throw new InvalidArgumentError(
-        `The archive does not know whether revisions ${revision + 1} to ${undated} were made before or after ${time}. ` +
-          'Look at them with `balsa archive log`, and give --revision.',
+        `Cannot determine whether revisions ${revision + 1} to ${undated} were written before or after ${time}. ` + 'Inspect them with `balsa archive log`, then pass --revision.',
       )
     }
     if (hasUndatedRights && untilMs < this.end.timeMs) {
       throw new InvalidArgumentError(
-        `The archive does not know whether users or roles were changed before or after ${time}. ` +
-          `Give --revision ${revision} to include that change, or an earlier revision to leave it out.`,
+        `Cannot determine whether users or roles were changed before or after ${time}. ` + `Pass --revision ${revision} to include that change, or an earlier revision to exclude it.`,
       )
     }
     if (revision === reach && reach < this.end.revision) throw this.#inGap(time, reach)
@@ -153,12 +151,11 @@ export class Timeline {
     const next = this.catalog.bases.find(({ revision }) => revision > reach)
     if (next === undefined) {
       return new DamagedDataError(
-        `${this.archive.location} has lost changes after revision ${reach}. The last moment before them is --revision ${reach}.`,
+        `${this.archive.location} has lost changes after revision ${reach}. The last restore point before them is --revision ${reach}.`,
       )
     }
     return new CompactedError(
-      `${what} is in a gap of the archive. The nearest moments are --revision ${reach} ` +
-        `and --revision ${next.revision} (${this.#formatTime(next.timeMs)}).`,
+      `${what} is in a gap in the archive. The nearest restore points are --revision ${reach} ` + `and --revision ${next.revision} (${this.#formatTime(next.timeMs)}).`,
     )
   }
 }

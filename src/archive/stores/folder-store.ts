@@ -114,12 +114,12 @@ export class FolderStore implements ObjectStore {
 
   readonly #fail = (cause: unknown): never => {
     this.#signal?.throwIfAborted()
-    const problem = `The folder ${this.location} cannot be used (${(cause as Error).message}).`
+    const problem = `Cannot use the directory ${this.location} (${(cause as Error).message}).`
     if (hasCode(cause, 'EACCES', 'EPERM', 'EROFS'))
-      throw new PermissionDeniedError(`${problem} Give the user that runs Balsa access to it.`, { cause })
+      throw new PermissionDeniedError(`${problem} Make it accessible to the user that runs Balsa.`, { cause })
     if (hasCode(cause, 'ENOTDIR', 'EEXIST'))
-      throw new InvalidArgumentError(`${problem} A file is in the way: name a folder.`, { cause })
-    throw new UnavailableError(`${problem} Check that it is mounted and has space.`, { cause })
+      throw new InvalidArgumentError(`${problem} Part of the path is a file; specify a directory.`, { cause })
+    throw new UnavailableError(`${problem} Check that it is mounted and has free space.`, { cause })
   }
 }
 

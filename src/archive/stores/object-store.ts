@@ -31,6 +31,6 @@ export interface ObjectStore {
 /** An object is not there. It may have been merged into another one since it was listed. */
 export class MissingObjectError extends UnavailableError {
   constructor(store: ObjectStore, name: string) {
-    super(`${store.location}/${name} does not exist any more.`)
+    super(`${store.location}/${name} no longer exists.`)
   }
 }

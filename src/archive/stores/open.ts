@@ -12,7 +12,7 @@ export async function openStore(location: string, options: S3Options = {}): Prom
   // The location is not repeated: a URL may have a password in it.
   if (location === '' || /^[a-z][a-z\d+.-]+:\/|\0/i.test(location))
     throw new InvalidArgumentError(
-      'An archive is kept in a folder or at s3://BUCKET/PATH. Name one of these.',
+      'The archive location must be a directory or s3://BUCKET/PATH.',
     )
   return new FolderStore(location, options.signal)
 }

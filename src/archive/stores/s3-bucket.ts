@@ -82,14 +82,14 @@ export class S3Bucket {
     }).sign()
     const options = { method, headers: Object.fromEntries(signed.headers), ca, signal, timeout: silenceMs }
     const response = await exchange(url, options, body).catch((error: NodeJS.ErrnoException) => {
-      if (signal?.aborted) throw new AbortedError('The request to S3 was cancelled.')
+      if (signal?.aborted) throw new AbortedError('The S3 request was canceled.')
       throw new UnavailableError(
-        `S3 at ${url.origin} cannot be reached (${error.message || error.code}). Check the network and AWS_ENDPOINT_URL.`,
+        `S3 at ${url.origin} is unreachable (${error.message || error.code}). Check the network and AWS_ENDPOINT_URL.`,
       )
     })
     if (response.code === undefined || expected.includes(response.code)) return response
     throw refusal(
-      `S3 at ${url.origin} answers ${response.code} to ${method} s3://${this.#name}/${key}.`,
+      `S3 at ${url.origin} returned ${response.code} for ${method} s3://${this.#name}/${key}.`,
       response,
       region,
     )
@@ -143,7 +143,7 @@ function exchange(url: URL, options: RequestOptions, content: Buffer): Promise<S
         })
         .catch(reject)
     })
-    request.on('timeout', () => request.destroy(new Error(`silent for ${options.timeout} ms`)))
+    request.on('timeout', () => request.destroy(new Error(`no activity for ${options.timeout} ms`)))
     request.on('error', reject).end(content)
   })
 }
@@ -159,10 +159,10 @@ function refusal(problem: string, { status, code, headers, body }: S3Response, r
   if (wanted !== undefined && wanted !== region)
     return new InvalidArgumentError(`${problem} Set AWS_REGION to ${wanted}.`)
   if (code === 'RequestTimeTooSkewed')
-    return new PermissionDeniedError(`${problem} Set this machine's clock.`)
+    return new PermissionDeniedError(`${problem} Correct this machine's clock.`)
   if (status === 401 || status === 403 || code === 'ExpiredToken' || code === 'InvalidToken')
-    return new PermissionDeniedError(`${problem} Check the credentials, and their rights to the bucket.`)
-  return new InvalidArgumentError(`${problem} Check the bucket's name, AWS_ENDPOINT_URL and AWS_REGION.`)
+    return new PermissionDeniedError(`${problem} Check the credentials and their permissions on the bucket.`)
+  return new InvalidArgumentError(`${problem} Check the bucket name, AWS_ENDPOINT_URL and AWS_REGION.`)
 }
 
 function wordIn(value: unknown): string | undefined {

@@ -36,10 +36,10 @@ export async function listAll(
 ): Promise<Listing> {
   const fail = (why: string): never => {
     throw new InvalidArgumentError(
-      `The listing of ${location} may be incomplete: ${why}. Check AWS_ENDPOINT_URL, and that the store is compatible with S3.`,
+      `The listing of ${location} may be incomplete: ${why}. Check AWS_ENDPOINT_URL, and that the store is S3-compatible.`,
     )
   }
-  const keyOf = (text: unknown) => decodeKey(text, prefix) ?? fail('it has a key outside the requested path')
+  const keyOf = (text: unknown) => decodeKey(text, prefix) ?? fail('it contains a key outside the requested path')
   const query = { 'encoding-type': 'url', 'max-keys': String(PAGE_KEYS), delimiter: '/', prefix }
   const objects = new Map<string, number>()
   const prefixes = new Set<string>()
@@ -69,14 +69,14 @@ export async function listAll(
     if (hasToken) {
       cursor = { 'list-type': '2', 'continuation-token': token }
     } else {
-      if (isTruncated !== 'true') fail('a page is cut off, or does not say whether it is the last')
+      if (isTruncated !== 'true') fail('a page is incomplete or does not indicate whether it is the last')
       // Stores that have only ListObjects V1 ignore `list-type`. They continue after a key, and may omit NextMarker.
       const marker = decodeKey(page.NextMarker, prefix) ?? keys.sort(byBytes).at(-1)
       cursor = { marker: marker ?? fail('it is truncated, with no token or marker to continue from') }
     }
 
     const id = JSON.stringify(cursor)
-    if (usedCursors.has(id) || stalled >= MAX_PAGES_WITHOUT_PROGRESS) fail('it does not advance')
+    if (usedCursors.has(id) || stalled >= MAX_PAGES_WITHOUT_PROGRESS) fail('pagination does not advance')
     usedCursors.add(id)
   }
 }

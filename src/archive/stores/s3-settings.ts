@@ -34,7 +34,7 @@ export async function s3Settings(env: NodeJS.ProcessEnv): Promise<S3Settings> {
     ...sectionOf(await read(env.AWS_SHARED_CREDENTIALS_FILE, 'credentials'), name),
   }
   const region = env.AWS_REGION || env.AWS_DEFAULT_REGION || profile.region || 'us-east-1'
-  if (!/^[\w-]+$/.test(region)) throw new InvalidArgumentError('AWS_REGION must be a name such as eu-west-1.')
+  if (!/^[\w-]+$/.test(region)) throw new InvalidArgumentError('AWS_REGION must be a region name such as eu-west-1.')
   const endpoint = env.AWS_ENDPOINT_URL_S3 || env.AWS_ENDPOINT_URL || profile.endpoint_url
   const ca = env.AWS_CA_BUNDLE || profile.ca_bundle
   return {
@@ -52,14 +52,13 @@ function credentialsOf(env: NodeJS.ProcessEnv, profile: Profile, name: string): 
   const [accessKeyId, secretAccessKey, sessionToken] = values.map((value) => value?.trim())
   if (!accessKeyId || !secretAccessKey) {
     throw new PermissionDeniedError(
-      'There are no credentials for S3. Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ' +
-        `or put them into the profile "${name}" of ~/.aws/credentials.`,
+      'No S3 credentials found. Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ' + `or add them to the profile "${name}" in ~/.aws/credentials.`,
     )
   }
   // These two go into headers, and the error for a bad header would quote them.
   if (/[^ -~]/.test(accessKeyId + (sessionToken ?? '')))
     throw new PermissionDeniedError(
-      'The credentials for S3 hold a line break or another stray character. Remove it.',
+      'The S3 credentials contain a line break or another invalid character. Remove it.',
     )
   return { accessKeyId, secretAccessKey, ...(sessionToken ? { sessionToken } : {}) }
 }
@@ -90,7 +89,7 @@ function textOf(bytes: Uint8Array): string {
 function namedFile(path: string): Promise<string> {
   return readFile(path).then(textOf, (cause: NodeJS.ErrnoException) => {
     throw new InvalidArgumentError(
-      `The settings for S3 name the file ${path}, which cannot be read (${cause.code}).`,
+      `Cannot read the file ${path}, which the S3 settings refer to (${cause.code}).`,
       { cause },
     )
   })

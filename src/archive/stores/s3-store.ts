@@ -19,8 +19,7 @@ export class S3Store implements ObjectStore {
     const path = rest.filter((name) => name !== '')
     if (!/^[a-z\d][\w.-]*$/i.test(bucket) || path.some((name) => /^\.\.?$|[?\p{Cc}]/u.test(name))) {
       throw new InvalidArgumentError(
-        'Write the archive as s3://BUCKET/PATH. The server goes into AWS_ENDPOINT_URL, ' +
-          'and the credentials into AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.',
+        'Specify the archive as s3://BUCKET/PATH. Set the server in AWS_ENDPOINT_URL, ' + 'and the credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.',
       )
     }
     this.location = `s3://${[bucket, ...path].join('/')}`
@@ -101,7 +100,7 @@ export class S3Store implements ObjectStore {
     const document = documentIn<T>(body, root)
     if (document !== undefined) return document
     throw new InvalidArgumentError(
-      `The server of ${this.location} does not answer as S3 does. Check AWS_ENDPOINT_URL.`,
+      `The server for ${this.location} did not return a valid S3 response. Check AWS_ENDPOINT_URL.`,
     )
   }
 }

@@ -186,8 +186,8 @@ export class Archiver {
     this.#signal.throwIfAborted()
     const folder = newArchiveFolder(author.clusterName, this.#now, replica.randomBytes(4))
     const result = await replica.store.mirror({ type: 'setArchive', archive: { ...this.#settings, folder } })
-    const message = `cannot continue the folder ${this.#settings.folder}, because ${conflict}`
-    if (!('code' in result)) logger.error({ folder }, `${message}: the archive continues in a new folder`)
+    const message = `cannot continue archiving to ${this.#settings.folder}, because ${conflict}`
+    if (!('code' in result)) logger.error({ folder }, `${message}; switching to a new directory`)
     throw new UnavailableError(message)
   }
 
@@ -250,7 +250,7 @@ export class Archiver {
     while (feed.isWithinRevision) {
       const rest = await this.#read(feed, revision)
       if (rest === undefined)
-        throw new UnavailableError(`revision ${revision} was compacted while it was written`)
+        throw new UnavailableError(`revision ${revision} was compacted while it was being archived`)
       yield* rest
     }
   }
@@ -286,7 +286,7 @@ export class Archiver {
       if (this.neededRevision <= revision && !this.#isComplete(this.#position!))
         this.#position = { revision, sequence: mirroring.events.count, index: position.index }
       this.#losses -= losses
-      logger.info({ revision }, 'the archive has a new base')
+      logger.info({ revision }, 'wrote a new base to the archive')
       await this.#look(archive)
     }
     try {
@@ -319,7 +319,7 @@ export class Archiver {
     const spans = spansOf(catalog)
     const reach = spans.at(-1)?.last ?? -1
     if (reach < 0 && this.#baseAtMs > 0)
-      logger.error('the archive was emptied, or its folder is not mounted: it begins again with a new base')
+      logger.error('the archive was emptied or its directory is not mounted; starting over with a new base')
     const sinceMs = this.#broken?.sinceMs ?? this.#now
     this.#broken = reach >= written ? undefined : { revision: Math.max(0, reach), sinceMs }
     this.#baseAtMs = catalog.bases.at(-1)?.timeMs ?? 0
@@ -329,7 +329,7 @@ export class Archiver {
       .map(({ first }, i) => ({ from: replica.machine.lineage.settled(spans[i]!.last) + 1, to: first - 1 }))
       // A base can be ahead of the changes for a moment.
       .findLast(({ from, to }) => from <= Math.min(to, written))
-    const warning = gap ? `Revisions ${gap.from} to ${gap.to} are missing, and cannot be restored.` : ''
+    const warning = gap ? `Revisions ${gap.from} to ${gap.to} are missing and cannot be restored.` : ''
     if (gap && warning !== this.#warning) logger.warn(gap, 'the archive has a gap')
     this.#warning = warning
   }
@@ -339,11 +339,11 @@ export class Archiver {
     const { error, behindMs } = this.progress
     const isLate = behindMs > this.#settings.lagMs + this.#upkeepMs
     if (error === '' && !isLate) {
-      if (this.#complainedAt !== undefined) logger.info('the archive is written again')
+      if (this.#complainedAt !== undefined) logger.info('archiving resumed')
       this.#complainedAt = undefined
     } else if (clock.now() - (this.#complainedAt ?? -Infinity) >= REMINDER_MS) {
       this.#complainedAt = clock.now()
-      if (error === '') logger.error({ behindMs }, 'the archive stays behind')
+      if (error === '') logger.error({ behindMs }, 'archiving is falling behind')
       else logger.error({ reason: error, behindMs }, 'cannot write the archive')
     }
   }

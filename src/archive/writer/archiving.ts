@@ -45,7 +45,7 @@ export class Archiving {
     this.#file =
       parts.journal ??
       new JournalFile(parts.dataDir, (err) =>
-        parts.logger.warn({ err }, 'cannot save the journal of the archive'),
+        parts.logger.warn({ err }, 'cannot save the archive journal'),
       )
   }
 
@@ -87,8 +87,7 @@ export class Archiving {
     }
     if (!this.#needs(revision) || !replica.compaction.canWait) return undefined
     const message =
-      `the archive does not have the changes up to revision ${revision} yet: see \`balsa archive status\`. ` +
-      'Compact again when it has them, or give them up with `balsa archive stop`'
+      `the changes up to revision ${revision} are not archived yet: see \`balsa archive status\`. ` + 'Compact again once they are, or run `balsa archive stop` to compact without archiving them'
     return { ...refusalFor('NOT_ARCHIVED', message), lasting: true }
   }
 
@@ -118,7 +117,7 @@ export class Archiving {
     const current = this.#setting
     const lagMs = request.lagMs || (current ?? DEFAULTS).lagMs
     const keepMs = request.keepMs || (current ?? DEFAULTS).keepMs
-    if (lagMs < 100 || lagMs > DAY_MS) return invalid('the lag of an archive must be from 100 ms to one day')
+    if (lagMs < 100 || lagMs > DAY_MS) return invalid('the archive lag must be between 100 ms and one day')
     const runtime = await this.#load()
     const archive = {
       ...(await runtime.tryTarget(request.location, current, { ...this.#parts, ...runtime })),
@@ -134,7 +133,7 @@ export class Archiving {
   ): Promise<ArchiveStatus | ErrorDetail> {
     const result = await this.#parts.replica.store.mirror({ type: 'setArchive', archive })
     if ('code' in result) return result
-    this.#parts.logger.info({ archive }, archive ? 'the archive is on' : 'the archive is off')
+    this.#parts.logger.info({ archive }, archive ? 'archiving enabled' : 'archiving disabled')
     return answer
   }
 
@@ -155,7 +154,7 @@ export class Archiving {
     const { clock, replica } = this.#parts
     const leads = (term: number): boolean => replica.status.role === 'leader' && replica.status.term === term
     const save = (page: JournalPage): void => this.#file.append(page)
-    const parts = { now: () => timeOfDay(clock), replayEnd: this.#replayEnd, leads, save }
+    const parts = { now: () => timeOfDay(clock), replayEnd: this.#replayEnd, isLeaderIn: leads, save }
     const journal = (this.#journal = new Journal(replica.machine, parts, pages))
     const unsubscribe = replica.events.applied.subscribe((entry) => journal.applied(entry, replica.machine))
     const removeHold = replica.compaction.retain({

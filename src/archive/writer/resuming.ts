@@ -50,7 +50,7 @@ export async function conflictOf(
     return 'it was written by another cluster'
   const last = segments.reduce((most, { last }) => Math.max(most, last), newest?.revision ?? 0)
   return last > machine.revision
-    ? `it has revision ${last}, and this cluster is at ${machine.revision}`
+    ? `it contains revision ${last}, but this cluster is at ${machine.revision}`
     : undefined
 }
 

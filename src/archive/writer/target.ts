@@ -18,18 +18,18 @@ export async function tryTarget(
   const store = await openStore(target, { signal: ended.signal })
   const { location } = store
   if (isAbsolute(location) && !isAbsolute(target))
-    throw new InvalidArgumentError('Give s3://BUCKET/PATH, or the absolute path of a folder.')
+    throw new InvalidArgumentError('Specify s3://BUCKET/PATH or the absolute path of a directory.')
   if ((location + sep).startsWith(resolve(dataDir) + sep))
     throw new InvalidArgumentError(
-      'An archive in the data directory would be lost with it. Choose another folder.',
+      'An archive inside the data directory would be lost along with it. Choose another directory.',
     )
   if (current !== undefined && current.location !== location)
     throw new InvalidArgumentError(
-      `The cluster archives to ${current.location}. Run \`balsa archive stop\` first.`,
+      `The cluster already archives to ${current.location}. Run \`balsa archive stop\` first.`,
     )
 
   let problem: Error | undefined = new UnavailableError(
-    `${location} did not answer within ${TRIAL_MS / 1000} s.`,
+    `${location} did not respond within ${TRIAL_MS / 1000} s.`,
   )
   const tried = probe(store, replica.randomBytes(8)).then(
     () => void (problem = undefined),
@@ -58,7 +58,7 @@ async function probe(store: ObjectStore, content: Uint8Array): Promise<void> {
     const pieces: Uint8Array[] = []
     if (isListed) for await (const piece of store.get(name)) pieces.push(piece)
     if (!Buffer.concat(pieces).equals(content))
-      throw new InvalidArgumentError(`${store.location} does not give back what was written to it.`)
+      throw new InvalidArgumentError(`${store.location} did not return the data that was written to it.`)
   } finally {
     await store.delete(name)
   }

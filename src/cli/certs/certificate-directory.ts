@@ -57,7 +57,7 @@ export class CertificateDirectory {
   static open(path: string): CertificateDirectory {
     const { certificate } = filesIn(path, AUTHORITY)
     if (!existsSync(certificate))
-      throw new UsageError(`${path} has no authority: make one with \`balsa certs init\`, or give its --dir`)
+      throw new UsageError(`${path} has no CA: create one with \`balsa certs init\`, or specify its directory with --dir`)
     return new CertificateDirectory(path, readCertificate(certificate))
   }
 
@@ -97,8 +97,7 @@ export class CertificateDirectory {
     const lacking = subject.hosts.filter((host) => !found.hosts.includes(host))
     if (lacking.length === 0) return found
     throw new UsageError(
-      `${certificate} exists, and is not for ${lacking.join(', ')}. Delete it, and give all hosts again: ` +
-        `${[...new Set([...found.hosts, ...subject.hosts])].join(',')}`,
+      `${certificate} already exists, but is not valid for ${lacking.join(', ')}. Delete it, and specify all hosts again: ` + `${[...new Set([...found.hosts, ...subject.hosts])].join(',')}`,
     )
   }
 
@@ -139,7 +138,7 @@ export class CertificateDirectory {
       all.find((each) => each.kind === 'client' && each.name === name)
     if (found === undefined) {
       const names = all.map(({ certificate }) => basename(certificate, CERTIFICATE)).join(', ')
-      throw new UsageError(`${this.path} has no certificate of ${name}. It has those of ${names || 'nobody'}`)
+      throw new UsageError(`${this.path} has no certificate for ${name}. Existing certificates: ${names || 'none'}`)
     }
     const { publicKey } = readCertificate(found.certificate)
     const path = join(this.path, REPLACED)
@@ -183,11 +182,11 @@ export class CertificateDirectory {
     const { certificate, key } = filesIn(this.path, AUTHORITY)
     if (!existsSync(key))
       throw new UsageError(
-        `${key} is missing, and only with it can certificates be made. Bring it back for that`,
+        `${key} is missing: put it back to sign certificates`,
       )
     const found = readKey(key)
     if (!this.#authority.checkPrivateKey(found) || found.asymmetricKeyDetails?.namedCurve !== CURVE)
-      throw new UsageError(`${key} is not the key that \`balsa certs init\` made for ${certificate}`)
+      throw new UsageError(`${key} is not the key that \`balsa certs init\` created for ${certificate}`)
     return Authority.of(readFileSync(certificate, 'utf8'), found)
   }
 
@@ -195,7 +194,7 @@ export class CertificateDirectory {
   #until(days: number): Date {
     const end = endOf(this.#authority)
     if (end < new Date())
-      throw new UsageError(`the authority has ended on ${dayOf(end)}: make a new one in another directory`)
+      throw new UsageError(`the CA expired on ${dayOf(end)}: create a new one in another directory`)
     const until = inDays(days)
     return until < end ? until : end
   }

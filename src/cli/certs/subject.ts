@@ -33,7 +33,7 @@ export function parseNode(text: string): Subject {
   const name = SETTINGS.id.parse(id!.trim())
   if (name === 'ca' || name.startsWith(CLIENT_PREFIX))
     throw new SettingProblem(
-      `the files of a node "${name}" would have the names of others; choose another id`,
+      `the file names for node "${name}" would conflict with those of the CA or a client; choose another id`,
     )
   const given = rest.join('=').split(',')
   const hosts = given
@@ -42,7 +42,7 @@ export function parseNode(text: string): Subject {
   const wrong = hosts.find((host) => isIP(host) === 0 && !HOST.test(host))
   if (wrong !== undefined)
     throw new SettingProblem(
-      `"${wrong}" is no host; give names or IP addresses without a port, such as ${name}=db1.example.org,localhost`,
+      `"${wrong}" is not a valid host; use names or IP addresses without a port, such as ${name}=db1.example.org,localhost`,
     )
   const all =
     hosts.length === 0 ? LOCALHOST : hosts.flatMap((host) => (host === 'localhost' ? LOCALHOST : host))
@@ -58,7 +58,7 @@ export function plainHost(host: string): string {
 export function parseClient(text: string): Subject {
   if (!CLIENT.test(text))
     throw new SettingProblem(
-      `"${text}" is no name for a client; use up to 64 letters, digits, dots, dashes, underscores and @, such as app`,
+      `"${text}" is not a valid client name; use up to 64 letters, digits, dots, dashes, underscores and @, such as app`,
     )
   return { kind: 'client', name: text, hosts: [] }
 }

@@ -49,7 +49,7 @@ export function readClusterFile(dir: string): ClusterFile | undefined {
   const { nodes, clusterName, founders, manager, restoring } = parsed(text)
   if (restoring === true) {
     throw new UsageError(
-      `a restore into ${dir} is still running or did not finish. If it has ended, empty the directory and restore again`,
+      `a restore into ${dir} is still running or did not finish. If it is no longer running, empty the directory and restore again`,
     )
   }
   if (Array.isArray(nodes) && nodes.length > 0 && nodes.every(isNode)) {

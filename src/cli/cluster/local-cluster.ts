@@ -110,7 +110,7 @@ export class LocalCluster {
     await client.close()
     for (const id of this.#byHand) {
       const pid = this.#pids.get(id)
-      say(`${id} was started by hand and keeps running (pid ${pid}). To stop it: kill ${pid}`)
+      say(`${id} was started manually and is still running (pid ${pid}). To stop it: kill ${pid}`)
     }
     say('Stopped.')
     return this.#failure ?? ExitCode.Ok
@@ -130,7 +130,7 @@ export class LocalCluster {
     this.#dead.delete(id)
     this.#pids.set(id, pid)
     this.#writeFile()
-    this.#options.say(`${id} is started again (pid ${pid}), as requested.`)
+    this.#options.say(`Restarted ${id} on request (pid ${pid}).`)
   }
 
   /** Starts or ends a node for the console. Does nothing if the node runs already, or has ended already. */
@@ -156,14 +156,14 @@ export class LocalCluster {
     return this.#next(async () => {
       const { relay, dir, layOut, say } = this.#options
       if (relay !== undefined)
-        throw new UsageError('a cluster with a relay cannot grow: start it again without --relay')
+        throw new UsageError('cannot add nodes to a cluster with a relay: restart it without --relay')
       const node = await layOut(await freePlace(dir, this.#layout), this.#layout)
       this.#layout = [...this.#layout, node]
       this.#supervisor.run(node, login)
       const pid = this.#supervisor.pid(node.id)
       if (pid !== undefined) this.#pids.set(node.id, pid)
       this.#writeFile()
-      say(`${node.id} is started (${node.clientAddress}, pid ${pid ?? '-'}) and joins the cluster.`)
+      say(`Started ${node.id} (${node.clientAddress}, pid ${pid ?? '-'}), which is joining the cluster.`)
       return node
     })
   }
@@ -186,7 +186,7 @@ export class LocalCluster {
       // First the file: a node without data must not be started as a member.
       this.#writeFile()
       const kept = putAway(dir, node)
-      say(`${id} was removed from the cluster and has ended. Its data is kept in ${kept}`)
+      say(`${id} was removed from the cluster and stopped. Its data is kept in ${kept}`)
       return kept
     })
   }
@@ -215,7 +215,7 @@ export class LocalCluster {
       if (!this.#ready) this.#tellProgress()
       if (!this.#ready && !warned && performance.now() - started > PATIENCE_MS) {
         warned = true
-        this.#options.say(`There is no leader yet. The logs may say why: ${this.#options.dir}/*.log`)
+        this.#options.say(`There is no leader yet. Check the logs: ${this.#options.dir}/*.log`)
       }
       await sleep(this.#ready ? POLL_MS : START_POLL_MS, undefined, { signal }).catch(() => {})
     }
@@ -238,7 +238,7 @@ export class LocalCluster {
     for (const node of this.#layout) {
       if (!this.#byHand.has(node.id) || lives(this.#pids.get(node.id)!)) continue
       this.#byHand.delete(node.id)
-      this.#died({ node, how: 'has ended (it was started by hand)', exitCode: null, reason: undefined }, '')
+      this.#died({ node, how: 'exited (it was started manually)', exitCode: null, reason: undefined }, '')
     }
   }
 
@@ -253,7 +253,7 @@ export class LocalCluster {
       this.#byHand.add(node.id)
       this.#pids.set(node.id, pid)
       this.#writeFile()
-      this.#options.say(`${node.id} is back (pid ${pid}, started by hand).`)
+      this.#options.say(`${node.id} is back (pid ${pid}, started manually).`)
     }
   }
 
@@ -264,7 +264,7 @@ export class LocalCluster {
       const text = pid === undefined ? undefined : startProgress(logFile, pid)
       if (text === undefined || text === this.#progress.get(id)) continue
       this.#progress.set(id, text)
-      this.#options.say(`  ${id} starts: ${text}`)
+      this.#options.say(`  ${id} is starting: ${text}`)
     }
   }
 
@@ -275,13 +275,13 @@ export class LocalCluster {
     if (!leader || this.#dead.has(leader) || leader === this.#leader) return
     this.#leader = leader
     if (this.#ready) {
-      say(`${leader} leads now (term ${term}).`)
+      say(`${leader} is now the leader (term ${term}).`)
       return
     }
     this.#ready = true
-    say(`The cluster is ready: ${leader} leads (term ${term}).`)
+    say(`The cluster is ready: ${leader} is the leader (term ${term}).`)
     say(`\nIn a browser:\n  ${consoleUrl}`)
-    say(`\nIn another terminal:\n${usage.join('\n')}\n\nCtrl-C stops all nodes.`)
+    say(`\nIn another terminal:\n${usage.join('\n')}\n\nPress Ctrl-C to stop all nodes.`)
   }
 
   /** @param log a sentence that names the node's log file; empty if the file is not known */
@@ -297,15 +297,15 @@ export class LocalCluster {
     if (reason) lines.push(...reason.split('\n').map((line) => `  ${line}`))
     if (left < majority) this.#leader = undefined
     if (!this.#ready && left < majority) {
-      lines.push(`No majority of the nodes came up. Log: ${node.logFile}`)
+      lines.push(`Could not start a majority of the nodes. Log: ${node.logFile}`)
       this.#failure = exitCode || ExitCode.NotFound
       this.#ended.abort()
     } else {
       lines.push(
         left >= majority
           ? `The cluster continues with ${left} of ${layout.length} nodes.`
-          : `Only ${left} of ${layout.length} nodes are running: reads and writes fail until ${majority} run.`,
-        `${log}To start it again, in another terminal:`,
+          : `Only ${left} of ${layout.length} nodes are running: reads and writes will fail until ${majority} are up.`,
+        `${log}To restart it, run this in another terminal:`,
         `  ${node.restartCommand}`,
       )
     }
@@ -339,7 +339,7 @@ async function freePlace(dir: string, others: readonly Place[]): Promise<Place> 
     const ports = portsAt([place])
     if (!ports.some((each) => used.has(each)) && (await takenPorts(ports)).length === 0) return place
   }
-  throw new UsageError('found no free ports for another node')
+  throw new UsageError('no free ports for another node')
 }
 
 /** Moves the data and the log of a removed node out of the way. Returns the directory where they are now. */

@@ -36,7 +36,7 @@ interface LogFlags {
   readonly deleted?: boolean
 }
 
-const FROM_ADVICE = 'To read an archive without its cluster, give --from PLACE'
+const FROM_ADVICE = 'To read an archive without a running cluster, pass --from LOCATION'
 
 /** The longest wait for the newest changes to reach the archive, and the time between two looks, in milliseconds. */
 const CATCH_UP_MS = 10_000
@@ -51,30 +51,30 @@ export function addArchiveReading(group: Command, invocation: Invocation): void 
     group
       .command(name)
       .description(description)
-      .option('--from <place>', 's3://bucket/path or a folder (default: the archive of the running cluster)')
+      .option('--from <location>', 's3://bucket/path or a directory (default: the archive of the running cluster)')
 
   add('log', 'show who changed or deleted which keys, and when')
-    .argument('[prefix]', 'such as jobs/ (default: all keys)')
-    .addOption(timeOption('--since <time>', 'leave out earlier changes'))
-    .addOption(timeOption('--until <time>', 'leave out later changes'))
+    .argument('[prefix]', 'key prefix, such as jobs/ (default: all keys)')
+    .addOption(timeOption('--since <time>', 'show only changes since this time'))
+    .addOption(timeOption('--until <time>', 'show only changes until this time'))
     .option('--deleted', 'show only deletions')
     .action((prefix: string | undefined, flags: LogFlags, command: Command) =>
       withArchive(command, invocation, (reading) => log(reading, Buffer.from(prefix ?? ''), flags)),
     )
   addMomentOptions(
-    add('get', 'print the entries with a prefix as they were at a moment, for `balsa import -`'),
+    add('get', 'print the entries under a prefix as of a restore point, for `balsa import -`'),
   )
-    .argument('<prefix>', 'such as config/; "" for all keys')
+    .argument('<prefix>', 'key prefix, such as config/, or "" for all keys')
     .action((prefix: string, flags: MomentFlags, command: Command) =>
       withArchive(command, invocation, (reading) => get(reading, Buffer.from(prefix), flags)),
     )
   addMomentOptions(
     add(
       'verify',
-      'read all of the archive, or one moment, as a restore would; exits with 4 for damage, 1 for gaps',
+      'verify the whole archive or one restore point; exits with 4 if it is damaged, 1 if it has gaps',
     ),
   )
-    .argument('[place]', 'the same as --from')
+    .argument('[location]', 'same as --from')
     .action((place: string | undefined, flags: MomentFlags, command: Command) =>
       withArchive(command, invocation, (reading) => verify(reading, flags), place),
     )
@@ -115,9 +115,9 @@ async function askForPlace({ client, options, invocation }: Call): Promise<strin
     const nodes = (await client.status({ timeoutMs })).nodes.filter(({ reachable }) => reachable)
     const leader = nodes.find(({ role }) => role === 'leader')
     const node = leader ?? nodes[0]
-    if (node === undefined) throw new UnavailableError('no node answers')
+    if (node === undefined) throw new UnavailableError('no node is reachable')
     const { archive } = node
-    if (!archive?.location) throw new UsageError(`the cluster keeps no archive. ${FROM_ADVICE}`)
+    if (!archive?.location) throw new UsageError(`the cluster has no archive. ${FROM_ADVICE}`)
     const place = `${archive.location.replace(/\/+$/, '')}/${archive.folder}`
     const isFirstLook = wanted === undefined
     wanted ??= node.revision ?? 0
@@ -127,7 +127,7 @@ async function askForPlace({ client, options, invocation }: Call): Promise<strin
     if (leader !== undefined && !archive.error && performance.now() < deadline) continue
     await write(
       stderr,
-      `balsa: the archive may lack the newest changes; the cluster is at revision ${wanted}\n`,
+      `balsa: the archive may be missing the latest changes; the cluster is at revision ${wanted}\n`,
     )
     return place
   }
@@ -143,7 +143,7 @@ async function log(
   if (since > until)
     throw new UsageError(`--since ${formatTime(since)} is after --until ${formatTime(until)}`)
   for (const { first, last } of await timeline.gaps())
-    await write(stderr, `balsa: the archive lacks revisions ${first} to ${last}\n`)
+    await write(stderr, `balsa: the archive is missing revisions ${first} to ${last}\n`)
   let count = 0
   for await (const { revision, timeMs, user, changes } of timeline.changes(since, until)) {
     signal.throwIfAborted()
@@ -170,7 +170,7 @@ async function log(
     count += lines.length
   }
   if (count === 0 && !json)
-    await write(stderr, `balsa: no such changes; the archive has ${timeline.extent}\n`)
+    await write(stderr, `balsa: no matching changes; the archive contains ${timeline.extent}\n`)
   return ExitCode.Ok
 }
 
@@ -240,7 +240,7 @@ async function verify({ timeline, context, json, signal }: Reading, flags: Momen
       segments: segments.length,
       gaps,
     },
-    `${location} ${missing === '' ? 'is intact' : `lacks revisions ${missing}. The rest is intact`}: ${timeline.extent}.`,
+    `${location} ${missing === '' ? 'is intact' : `is missing revisions ${missing}. The rest is intact`}: ${timeline.extent}.`,
   )
   return gaps.length === 0 ? ExitCode.Ok : ExitCode.NotFound
 }

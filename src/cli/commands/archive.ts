@@ -16,7 +16,7 @@ const SET_MS = 20_000
 export function addArchive(program: Command, invocation: Invocation): void {
   const group = program
     .command('archive')
-    .description('keep every change in S3 or a folder, and read it back')
+    .description('manage continuous backup to S3 or a shared directory')
   addStart(group, invocation)
   addStop(group, invocation)
   addStatus(group, invocation)
@@ -26,12 +26,12 @@ export function addArchive(program: Command, invocation: Invocation): void {
 function addStart(group: Command, invocation: Invocation): void {
   const command = group
     .command('start')
-    .description('start the archive, or change its rules')
-    .argument('<target>', 's3://bucket/path, or a folder that all nodes share')
-    .addOption(durationOption('--archive-lag <duration>', 'how far behind it may be (default: 5s)', 1, 100))
-    .addOption(durationOption('--keep <duration>', 'how far back a restore can go (default: 30d)', 36_500))
+    .description('start archiving, or change the archive settings')
+    .argument('<target>', 's3://bucket/path, or a directory shared by all nodes')
+    .addOption(durationOption('--archive-lag <duration>', 'maximum delay before a change is archived (default: 5s)', 1, 100))
+    .addOption(durationOption('--keep <duration>', 'how long to retain changes (default: 30d)', 36_500))
   command.action(async (target: string, { archiveLag, keep }: { archiveLag?: number; keep?: number }) => {
-    if (target.trim() === '') throw new UsageError('the target is empty: give s3://bucket/path or a folder')
+    if (target.trim() === '') throw new UsageError('the target must not be empty: specify s3://bucket/path or a directory')
     const location = /^[a-z][a-z\d+.-]+:/i.test(target) ? target : resolve(target)
     await withClient(command, invocation, async (call) => {
       const archive = await set(call, location, archiveLag, keep)
@@ -42,11 +42,11 @@ function addStart(group: Command, invocation: Invocation): void {
 }
 
 function addStop(group: Command, invocation: Invocation): void {
-  const command = group.command('stop').description('write the last changes and stop; deletes nothing')
+  const command = group.command('stop').description('archive the remaining changes and stop; deletes nothing')
   command.action(async () => {
     await withClient(command, invocation, async (call) => {
       const archive = await set(call, '')
-      if (archive.location === '') await printResult(call, { archive: null }, 'No archive was on.')
+      if (archive.location === '') await printResult(call, { archive: null }, 'Archiving is already off.')
       else await printResult(call, { archive }, `Stopped. ${endInWords(archive)}`)
       return ExitCode.Ok
     })
@@ -56,7 +56,7 @@ function addStop(group: Command, invocation: Invocation): void {
 function addStatus(group: Command, invocation: Invocation): void {
   const command = group
     .command('status')
-    .description('show how far behind it is; exits with 3 if it is off, late or failing')
+    .description('show the archive status and lag; exits with 3 if it is off, late or failing')
   command.action(async () => {
     await withClient(command, invocation, async (call) => {
       const { isTimeoutGiven, timeoutMs } = call.options
@@ -65,7 +65,7 @@ function addStatus(group: Command, invocation: Invocation): void {
       if (archive === undefined && !status.leader) throw new UnavailableError(summaryOf(status))
       const words = archive
         ? `${archiveInWords(archive)}\n${rulesInWords(archive)}`
-        : 'No archive is on. Start one with `balsa archive start TARGET`.'
+        : 'Archiving is off. Turn it on with `balsa archive start TARGET`.'
       await printResult(call, { archive: archive ?? null }, words)
       return archive === undefined || isArchiveFailing(archive) ? ExitCode.Unavailable : ExitCode.Ok
     })
@@ -80,12 +80,12 @@ function set({ options }: Call, location: string, lagMs = 0, keepMs = 0): Promis
 }
 
 function rulesInWords({ folder, lagMs, keepMs }: ArchiveStatus): string {
-  return `Changes reach its folder ${folder} within ${formatDuration(lagMs)}, and stay for ${formatDuration(keepMs)}.`
+  return `Changes are written to ${folder} within ${formatDuration(lagMs)} and retained for ${formatDuration(keepMs)}.`
 }
 
 function endInWords({ location, baseAtMs, revision, error }: ArchiveStatus): string {
-  if (error !== '') return `The last changes may be missing in ${location}: ${error}`
+  if (error !== '') return `The latest changes may be missing from ${location}: ${error}`
   return baseAtMs === 0
-    ? `The first base had not reached ${location} yet.`
+    ? `The first base backup had not been written to ${location} yet.`
     : `The archive in ${location} ends at revision ${revision}.`
 }

@@ -33,36 +33,36 @@ interface BackupFlags extends IncompleteFlag {
 export function addBackup(program: Command, invocation: Invocation): void {
   const command = program
     .command('backup')
-    .description('write a consistent copy of a running cluster to a file; see also `balsa restore`')
-    .argument('<file>', 'the file to write: a new file or a pipe; - is standard output')
-    .addOption(new Option('--force', 'replace the file if it exists'))
+    .description('back up a running cluster to a file; see also `balsa restore`')
+    .argument('<file>', 'output file or pipe, or - for standard output')
+    .addOption(new Option('--force', 'overwrite the file if it exists'))
     .addOption(
-      new Option('--data <dir>', 'copy the data directory of a stopped node instead of a running cluster'),
+      new Option('--data <dir>', 'back up the data directory of a stopped node instead of a running cluster'),
     )
     .addOption(
-      new Option('--format <format>', 'etcd writes a file for `etcdutl snapshot restore`')
+      new Option('--format <format>', 'output format; etcd writes a snapshot for `etcdutl snapshot restore`')
         .choices(['balsa', 'etcd'])
         .default('balsa'),
     )
     .addOption(
       new Option(
         '--from <file>',
-        'with --format etcd: convert this backup instead of a running cluster',
+        'with --format etcd, convert this backup file instead of reading from a cluster',
       ).conflicts('data'),
     )
-    .addOption(new Option('--disable-auth', 'with --format etcd: switch access control off in the file'))
+    .addOption(new Option('--disable-auth', 'with --format etcd, turn off access control in the snapshot'))
     .addOption(allowIncompleteOption())
   command.addHelpText(
     'after',
-    '\nHere --timeout limits how long a node may send nothing (default: 30s). The backup as a whole has no time limit.',
+    '\nFor this command, --timeout limits how long a node may go without sending data (default: 30s).\n' + 'The backup as a whole has no time limit.',
   )
   command.action(async (file: string, flags: BackupFlags) => {
     await backUp(file, flags, command, invocation)
   })
   const verify = command
     .command('verify')
-    .description('check a backup as a restore would, and show what it holds; exits with 4 if it is damaged')
-    .argument('<file>', 'what `balsa backup` wrote; - is standard input')
+    .description('verify a backup and summarize its contents; exits with 4 if it is damaged')
+    .argument('<file>', 'backup file, or - for standard input')
     .addOption(allowIncompleteOption())
   verify.action(async (file: string) => await verifyFile(file, verify, invocation))
 }
@@ -76,7 +76,7 @@ async function backUp(
   const { context } = invocation
   const options = globalOptions(command, context.env)
   if (format !== 'etcd' && (from !== undefined || disableAuth))
-    throw new UsageError(`${disableAuth ? '--disable-auth' : '--from'} needs --format etcd`)
+    throw new UsageError(`${disableAuth ? '--disable-auth' : '--from'} requires --format etcd`)
   const etcd = format === 'etcd' ? await import('../etcd-backup.ts') : undefined
   await interruptible(context.signals, async (signal) => {
     const target = await openBackupTarget(name, context, { force, signal })
@@ -93,7 +93,7 @@ async function backUp(
       await target.abandon()
       if (!(error instanceof SnapshotError)) throw error
       throw new DamagedError(
-        `The backup from ${data ?? 'the cluster'} is damaged or incomplete: ${error.message}. Try again, from another node`,
+        `The backup from ${data ?? 'the cluster'} is damaged or incomplete: ${error.message}. Try again from another node`,
         { cause: error },
       )
     }
@@ -137,7 +137,7 @@ async function copyStopped(
     ...flags
   }: IncompleteFlag & { readonly context: CliContext; readonly signal: AbortSignal },
 ): Promise<BackupSummary> {
-  if (!existsSync(data)) throw new UsageError(`there is no directory ${data}`)
+  if (!existsSync(data)) throw new UsageError(`no such directory: ${data}`)
   const { NodeDisk } = await import('../../storage/node-disk.ts')
   const { copyDirectory } = await import('../../storage/recovery/copying.ts')
   const { decodeSnapshotMeta } = await import('../../storage/snapshot/chunk.ts')
@@ -169,7 +169,7 @@ async function verifyFile(file: string, command: Command, invocation: Invocation
     summary = await readBackup(source, { name, destination: nowhere() })
   }
   checkComplete(summary.meta.mirroring, name, command.optsWithGlobals<IncompleteFlag>())
-  const words = json ? JSON.stringify(summaryJson(summary)) : `${name} is whole: ${summaryWords(summary)}`
+  const words = json ? JSON.stringify(summaryJson(summary)) : `${name} is intact: ${summaryWords(summary)}`
   await write(context.stdout, `${words}\n`)
   await warnIfIncomplete(summary, context)
 }

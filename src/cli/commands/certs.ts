@@ -11,7 +11,7 @@ import { quote } from '../shell-words.ts'
 import { write, type Invocation } from '../context.ts'
 import { checked, parseCount, parseDirectory } from '../option-values.ts'
 
-const DIR = ['--dir <dir>', 'where the CA and the certificates are', parseDirectory, 'certs'] as const
+const DIR = ['--dir <dir>', 'directory for the CA and the certificates', parseDirectory, 'certs'] as const
 
 /** The default certificates of `certs init`: enough for a cluster on one machine. */
 const USUAL: readonly Subject[] = [...['n1', 'n2', 'n3'].map(parseNode), parseClient('root')]
@@ -28,14 +28,14 @@ interface Flags {
 export function addCerts(program: Command, invocation: Invocation): void {
   const certs = program
     .command('certs')
-    .description('make certificates for TLS, if you have no certificate authority (CA)')
+    .description('create a certificate authority (CA) and TLS certificates')
   const add = (name: string, description: string): Command =>
     certs
       .command(name)
       .description(description)
       .option(...DIR)
       .addOption(
-        new Option('--days <n>', 'how long a certificate is valid').argParser(parseCount).default(365),
+        new Option('--days <n>', 'validity period in days').argParser(parseCount).default(365),
       )
   const say = async (command: Command, directory: CertificateDirectory, { made, words }: Outcome) => {
     const { json } = command.optsWithGlobals<{ json?: boolean }>()
@@ -43,15 +43,15 @@ export function addCerts(program: Command, invocation: Invocation): void {
     await write(invocation.context.stdout, json ? `${JSON.stringify(result)}\n` : words)
   }
 
-  const init = add('init', 'make a CA, and certificates for nodes and clients; what exists is kept')
+  const init = add('init', 'create a CA and certificates for nodes and clients; existing files are kept')
     .addOption(
       new Option(
         '--node <id=host,…>',
-        'a node, and where others reach it; once for each node (default: n1, n2 and n3 on this machine)',
+        'node id and its host names or IP addresses; repeatable (default: n1, n2 and n3 on localhost)',
       ).argParser(each(parseNode)),
     )
     .addOption(
-      new Option('--client <name>', 'a client; once for each client (default: root)').argParser(
+      new Option('--client <name>', 'client name; repeatable (default: root)').argParser(
         each(parseClient),
       ),
     )
@@ -79,13 +79,13 @@ export function addCerts(program: Command, invocation: Invocation): void {
       await say(command, directory, { made, words: `${listed(made)}\n${usage(directory, made)}` })
     })
   }
-  one('new-node', 'make a certificate for one more node', '<id=host,…>', parseNode)
-  one('new-client', 'make a certificate for one more client', '<name>', parseClient)
+  one('new-node', 'create a certificate for a new node', '<id=host,…>', parseNode)
+  one('new-client', 'create a certificate for a new client', '<name>', parseClient)
 
   const revoke = certs
     .command('revoke')
-    .description('revoke the certificate of a node or a client, and remove its files')
-    .argument('<name>', 'as in the names of its files, such as n1 or client-app')
+    .description('revoke a node or client certificate and delete its files')
+    .argument('<name>', 'file name without the extension, such as n1 or client-app')
     .option(...DIR)
   revoke.action(async (name: string, { dir }: Flags) => {
     const directory = CertificateDirectory.open(dir)
@@ -93,17 +93,17 @@ export function addCerts(program: Command, invocation: Invocation): void {
     await say(revoke, directory, { made: [revoked], words: farewell(directory, revoked) })
   })
 
-  const renew = add('renew', `make new certificates for those that end within ${RENEWAL_DAYS} days`).option(
+  const renew = add('renew', `renew certificates that expire within ${RENEWAL_DAYS} days`).option(
     '--all',
-    'for all certificates',
+    'renew all certificates, regardless of expiry',
   )
   renew.action(async ({ dir, days, all = false }: Flags & { all?: boolean }) => {
     const directory = CertificateDirectory.open(dir)
     const made = await directory.renew({ days, all })
     const words =
       made.length === 0
-        ? `No certificate ends within ${RENEWAL_DAYS} days.\n`
-        : `${listed(made)}\nThe keys are the same. Copy each .crt over the old one: a running node notices.\n`
+        ? `No certificates expire within ${RENEWAL_DAYS} days.\n`
+        : `${listed(made)}\nThe keys are unchanged. Copy each .crt over the old one; running nodes reload it automatically.\n`
     await say(renew, directory, { made, words })
   })
 }
@@ -126,13 +126,13 @@ async function provide(
 function introduction(directory: CertificateDirectory, made: readonly CertificateFiles[]): string {
   const { certificate, key, list } = directory.authority
   const [crt, secret, revoked] = [certificate, key, list].map((path) => basename(path).padEnd(WIDTH))
-  return `The files are in ${directory.path}. Those that end with .key are secret.
+  return `The files are in ${directory.path}. Keep the .key files secret.
 
-  ${crt} the certificate authority (CA): every node and every client gets a copy
-  ${secret} signs new certificates: no node needs it, so keep it elsewhere
-  ${revoked} the list of revoked certificates, empty for now: every node gets a copy
+  ${crt} the certificate authority (CA): copy it to every node and client
+  ${secret} the CA's signing key: nodes do not need it, so store it elsewhere
+  ${revoked} the revocation list, initially empty: copy it to every node
 ${listed(made)}
-Give each node ca.crt, ca.crl and its own two files, and each client ca.crt and its own two files: no others.
+Each node needs only ca.crt, ca.crl and its own two files. Each client needs only ca.crt and its own two files.
 ${usage(directory, made)}`
 }
 
@@ -142,9 +142,9 @@ function farewell(
   { kind, name, hosts }: CertificateFiles,
 ): string {
   const subject = hosts.length === 0 ? name : `${name}=${hosts.join(',')}`
-  return `The certificate of ${kind} ${name} is revoked, and its files are removed.
-Copy ${authority.list} over the old one of every node: a running node notices.
-For a new key and certificate: balsa certs new-${kind} ${quote(subject)} --dir ${quote(path)}
+  return `Revoked the certificate of ${kind} ${name} and deleted its files.
+Copy ${authority.list} over the old one on every node; running nodes reload it automatically.
+To create a new key and certificate: balsa certs new-${kind} ${quote(subject)} --dir ${quote(path)}
 `
 }
 
@@ -153,8 +153,8 @@ function listed(made: readonly CertificateFiles[]): string {
   return made
     .map(({ kind, name, hosts, certificate, until }) => {
       const files = basename(certificate).replace(/crt$/, '{crt,key}').padEnd(WIDTH)
-      const where = kind === 'node' ? `, reached at ${[name, ...hosts].join(', ')}` : ''
-      return `  ${files} ${kind} ${name}${where}; until ${dayOf(until)}\n`
+      const where = kind === 'node' ? `, valid for ${[name, ...hosts].join(', ')}` : ''
+      return `  ${files} ${kind} ${name}${where}; expires ${dayOf(until)}\n`
     })
     .join('')
 }

@@ -27,23 +27,23 @@ interface CheckFlags {
 }
 
 const FORMAT = `
-Each event is a JSON object: an operation that begins (invoke), and how it ends (ok, fail, or info if nobody knows):
+Each event is a JSON object for an operation's start (invoke) or outcome (ok, fail, or info if unknown):
   {"process":"a","type":"invoke","op":"put","key":"x","value":"1"}
   {"process":"a","type":"ok"}
-The class HistoryRecorder of balsa/check writes them.`
+The HistoryRecorder class in balsa/check writes this format.`
 
 /** `balsa check FILE`: checks whether a recorded history is linearizable. Exits with 1 if it is not, or undecided. */
 export function addCheck(program: Command, invocation: Invocation): void {
   const command = program
     .command('check')
-    .description('check whether a recorded history is linearizable; exits with 1 if it is not, or undecided')
-    .argument('<file>', 'a history, one event a line; - is standard input')
+    .description('check whether a recorded history is linearizable; exits with 1 if it is not, or if undecided')
+    .argument('<file>', 'history file with one event per line, or - for standard input')
     .addOption(
-      new Option('--model <name>', 'the model to check against (default: found from the operations)').choices(
+      new Option('--model <name>', 'model to check against (default: detected from the operations)').choices(
         MODEL_NAMES,
       ),
     )
-    .addOption(new Option('--html <file>', 'write a page with timelines'))
+    .addOption(new Option('--html <file>', 'write an HTML report with timelines'))
     .addOption(
       new Option('--max-steps <n>', 'give up after n steps (default: 5 million)').argParser(parseCount),
     )
@@ -54,7 +54,7 @@ export function addCheck(program: Command, invocation: Invocation): void {
       const options = maxSteps === undefined ? {} : { maxSteps }
       const found = checkEvents(events, chooseModel(events, model), options)
       if (found.operations > 0) return found
-      throw new HistoryError('there is nothing to check: it has no operation that may have happened')
+      throw new HistoryError('nothing to check: the history has no operations that could have taken effect')
     })
     if (html !== undefined) await usable(html, () => writeFile(html, renderHtml(result, { title: file })))
     const { json } = globalOptions(command, invocation.context.env)
@@ -65,9 +65,9 @@ export function addCheck(program: Command, invocation: Invocation): void {
 
 function chooseModel(events: readonly HistoryEvent[], wanted: ModelName | undefined): ModelName {
   const name = wanted ?? modelFor(events)
-  if (name === undefined) throw new HistoryError('no model supports all operations in it')
+  if (name === undefined) throw new HistoryError('no model supports all of the operations in this history')
   const foreign = foreignTo(name, events)
-  if (foreign !== undefined) throw new HistoryError(`the model ${name} has no operation "${foreign}"`)
+  if (foreign !== undefined) throw new HistoryError(`the ${name} model does not support the operation "${foreign}"`)
   return name
 }
 

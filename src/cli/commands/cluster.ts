@@ -5,7 +5,7 @@ import { globalOptions } from '../global-options.ts'
 import { parseDirectory, wholeNumber } from '../option-values.ts'
 import { startCluster, type StartOptions } from '../cluster/start.ts'
 
-const DIR = ['--dir <dir>', 'where the nodes keep their data and logs', parseDirectory, '.balsa'] as const
+const DIR = ['--dir <dir>', 'directory for node data and logs', parseDirectory, '.balsa'] as const
 
 /** The highest port number there is. */
 const HIGHEST_PORT = 65_535
@@ -17,13 +17,13 @@ const HIGHEST_PORT = 65_535
 export function addCluster(program: Command, invocation: Invocation): void {
   const cluster = program
     .command('cluster')
-    .description('run a whole cluster on this machine')
+    .description('run a local cluster on this machine')
     .configureHelp({ showGlobalOptions: false })
   cluster
     .command('start')
-    .description('start the nodes, one process each, and watch them until ctrl-C')
+    .description('start the nodes, one process each, and run until Ctrl-C')
     .addOption(
-      new Option('--nodes <n>', 'number of nodes, 1 to 9 (default: as in the directory, or 3)').argParser(
+      new Option('--nodes <n>', 'number of nodes, 1 to 9 (default: the size of the existing cluster, or 3)').argParser(
         wholeNumber(1, 9),
       ),
     )
@@ -31,18 +31,18 @@ export function addCluster(program: Command, invocation: Invocation): void {
     .addOption(
       new Option(
         '--base-port <port>',
-        'first client port; peer ports are 1000 higher; 0: any free ports (default: 7001)',
+        'first client port, or 0 for any free ports; peer ports are 1000 higher (default: 7001)',
       ).argParser(wholeNumber(0, HIGHEST_PORT - 1008)),
     )
-    .option('--cluster-name <name>', 'the name of a new cluster; a standby needs one of its own')
-    .option('--relay', 'connect the nodes through a relay, so that `balsa chaos` can cut their links')
-    .option('--tls', 'make certificates, and encrypt all connections')
+    .option('--cluster-name <name>', 'name for a new cluster; a standby needs a different name than its source')
+    .option('--relay', 'connect the nodes through a relay, so that `balsa chaos` can partition them')
+    .option('--tls', 'create certificates and encrypt all connections')
     .action(async (options: StartOptions) => {
       invocation.exitCode = await startCluster(options, invocation.context)
     })
   cluster
     .command('add')
-    .description('start one more node in the running cluster, and wait until it votes')
+    .description('add a node to the running cluster and wait until it is a voter')
     .option(...DIR)
     .action(async ({ dir }: { dir: string }, command: Command) => {
       const { login } = globalOptions(command, invocation.context.env)
@@ -50,10 +50,10 @@ export function addCluster(program: Command, invocation: Invocation): void {
     })
   cluster
     .command('remove')
-    .description('remove a node from the running cluster, and end it; its data is kept')
-    .argument('<id>', 'the name of the node, such as n2')
+    .description('remove a node from the running cluster and stop it; its data is kept')
+    .argument('<id>', 'node id, such as n2')
     .option(...DIR)
-    .option('--force', 'also if that endangers the cluster')
+    .option('--force', 'skip the safety checks')
     .action(
       async (id: string, { dir, force = false }: { dir: string; force?: boolean }, command: Command) => {
         const { login } = globalOptions(command, invocation.context.env)

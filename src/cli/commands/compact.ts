@@ -9,12 +9,12 @@ import { printResult, withClient } from '../with-client.ts'
 export function addCompact(program: Command, invocation: Invocation): void {
   const command = program
     .command('compact')
-    .description('delete history: older revisions than this one can no longer be read')
-    .argument('<revision>', 'the oldest revision that stays readable', parseRevision)
+    .description('discard the history before a revision')
+    .argument('<revision>', 'oldest revision to keep readable', parseRevision)
     .action(async (oldest: number) => {
       await withClient(command, invocation, async (call) => {
         const { revision } = await call.client.compact(oldest, callOptions(call.options))
-        const words = `deleted the history before revision ${oldest} (the store is at ${revision})`
+        const words = `compacted the history before revision ${oldest} (current revision ${revision})`
         await printResult(call, { revision }, words)
         return ExitCode.Ok
       })

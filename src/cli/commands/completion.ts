@@ -9,7 +9,7 @@ import { readLine, restOfWord, type TypedLine } from '../shell-words.ts'
 type ShellName = keyof typeof SCRIPTS
 
 const SET_UP = `
-Add one line to the file that your shell reads when it starts:
+To enable completion, add one line to your shell's startup file:
   ~/.bashrc                    eval "$(balsa completion bash)"
   ~/.zshrc, after compinit     eval "$(balsa completion zsh)"
   ~/.config/fish/config.fish   balsa completion fish | source`
@@ -20,7 +20,7 @@ export function completionOf(commands: Commands): AddCommand {
     program
       .command('completion')
       .description('print a completion script for bash, zsh or fish; it completes commands, options and keys')
-      .addArgument(new Argument('<shell>', 'the shell that you use').choices(Object.keys(SCRIPTS)))
+      .addArgument(new Argument('<shell>', 'shell to generate the script for').choices(Object.keys(SCRIPTS)))
       .addOption(new Option('--line <text>', 'the command line up to the cursor').hideHelp())
       .addHelpText('after', SET_UP)
       .action(async (shell: ShellName, { line }: { readonly line?: string }) => {

@@ -37,18 +37,18 @@ interface Tally {
 const NOTHING: Readonly<Tally> = Object.freeze({ keys: 0, bytes: 0, parts: 0, revision: 0 })
 
 const RULES = `
-FROM and TO are prefixes: \`jobs/ old/\` makes old/1 of jobs/1, and \`jobs old\` makes old/1 of jobs/1 and old-1 of jobs-1.
+FROM and TO are prefixes: \`jobs/ old/\` maps jobs/1 to old/1, and \`jobs old\` also maps jobs-1 to old-1.
 
-Nothing is written if a key with a new name exists and has another value, unless --overwrite is given.
-Up to 2,500 keys, of about 2 MB, are written at once: all or none. More are written in parts, each at once.
-After ctrl-C or an error, repeat the command for the rest.`
+If a destination key exists with a different value, nothing is written unless you pass --overwrite.
+Up to 2,500 keys or about 2 MB are written atomically. Larger ranges are written in atomic batches.
+After Ctrl-C or an error, run the command again to finish.`
 
 /** `balsa copy FROM TO`: writes all keys with a prefix again, under names with another prefix. */
 export function addCopy(program: Command, invocation: Invocation): void {
   const command = program
     .command('copy')
-    .description('copy all keys that begin with FROM to names that begin with TO instead')
-    .addHelpText('after', `${RULES}\nThe copy shows one moment, whatever is written meanwhile.`)
+    .description('copy all keys under one prefix to another')
+    .addHelpText('after', `${RULES}\nThe copy is a consistent snapshot, regardless of concurrent writes.`)
   addRelocation(command, invocation, { doing: 'copying', done: 'copied' })
 }
 
@@ -56,20 +56,19 @@ export function addCopy(program: Command, invocation: Invocation): void {
 export function addMove(program: Command, invocation: Invocation): void {
   const command = program
     .command('move')
-    .description('rename all keys that begin with FROM: their names begin with TO instead')
+    .description('move all keys under one prefix to another')
     .addHelpText(
       'after',
-      `${RULES}\nIf others change a key meanwhile, its new value is moved. Keys that they create meanwhile stay, and the command
-says how many there are.`,
+      `${RULES}\nIf a key is modified during the move, its new value is moved.\n` + 'Keys created during the move stay in place, and the command reports how many there are.',
     )
   addRelocation(command, invocation, { doing: 'moving', done: 'moved' })
 }
 
 function addRelocation(command: Command, invocation: Invocation, words: Words): void {
   command
-    .addArgument(new TextArgument('<from>', 'the prefix of the keys, such as jobs/'))
-    .argument('<to>', 'what their new names have in its place')
-    .option('--overwrite', 'replace keys that have the new names')
+    .addArgument(new TextArgument('<from>', 'source prefix, such as jobs/'))
+    .argument('<to>', 'destination prefix')
+    .option('--overwrite', 'overwrite existing destination keys')
   addNotationOptions(command).action(async (from: string, to: string, flags: CopyFlags) => {
     const notation = notationOf(flags)
     const show = (key: Uint8Array) => escapeField(display(key, notation), invocation.context.stderr)
@@ -106,7 +105,7 @@ async function relocate(relocation: Relocation, call: Call, { doing }: Words, wr
   written.revision = found.revision
   if (found.keys === 0) return
   if (found.parts > 1 && !call.options.json)
-    await write(stderr, `${doing} ${keysOf(found.keys)} in parts: they do not fit into one transaction\n`)
+    await write(stderr, `${doing} ${keysOf(found.keys)} in batches: they do not fit in one transaction\n`)
   await addUp(relocation.write(found.revision, found.parts === 1), written, stderr, doing, found.bytes)
 }
 
@@ -136,15 +135,15 @@ async function report(
 ): Promise<number> {
   const prefix = renaming.from
   const left = done === 'moved' ? await call.client.count({ prefix }, callOptions(call.options)) : undefined
-  const words = `${done} ${keys}${parts > 1 ? ` in ${parts} parts` : ''} (revision ${revision})`
+  const words = `${done} ${keys}${parts > 1 ? ` in ${parts} batches` : ''} (revision ${revision})`
   await printResult(call, { [done]: keys, parts, revision, left }, words)
   if (left)
     await printMiss(
       call,
-      `others created ${keysOf(left)} below ${renaming.show(prefix)} meanwhile: not moved`,
+      `not moved: ${keysOf(left)} created under ${renaming.show(prefix)} during the move`,
     )
   if (keys > 0) return ExitCode.Ok
-  await printMiss(call, `no key begins with ${renaming.show(prefix)}`)
+  await printMiss(call, `no keys with the prefix ${renaming.show(prefix)}`)
   return ExitCode.NotFound
 }
 
@@ -346,13 +345,13 @@ class Relocation {
   #exists({ entry, name }: Renamed): AlreadyExistsError {
     const [old, taken] = [this.#renaming.show(entry.key), this.#renaming.show(name)]
     return new AlreadyExistsError(
-      `${taken} exists already, with another value than ${old}; replace such keys with --overwrite`,
+      `${taken} already exists with a different value than ${old}; use --overwrite to replace it`,
     )
   }
 
   #tooBusy({ entries }: Part): TimeoutError {
     const first = this.#renaming.show(entries[0]!.key)
-    return new TimeoutError(`others change the keys from ${first} on faster than this command can move them`)
+    return new TimeoutError(`the keys starting at ${first} are being modified faster than they can be moved`)
   }
 }
 
@@ -378,7 +377,7 @@ class Renaming {
     if (Buffer.compare(from, to) === 0) throw new UsageError('FROM and TO are the same')
     if (startsWith(to, from))
       throw new UsageError(
-        `TO begins with FROM, so every new name would be below ${this.show(from)} again: go by a third prefix`,
+        `TO must not start with FROM, or every new key would be under ${this.show(from)} too: use an intermediate prefix`,
       )
   }
 
@@ -391,11 +390,11 @@ class Renaming {
     const { maxKeyBytes } = DEFAULT_LIMITS
     if (name.length > maxKeyBytes)
       throw new UsageError(
-        `the new name of ${this.show(key)} would have ${name.length} bytes, at most ${maxKeyBytes} are allowed`,
+        `the destination key for ${this.show(key)} would be ${name.length} bytes long; the maximum is ${maxKeyBytes}`,
       )
     if (startsWith(name, this.from))
       throw new UsageError(
-        `the new name of ${this.show(key)} would begin with ${this.show(this.from)} again: go by a third prefix`,
+        `the destination key for ${this.show(key)} would still start with ${this.show(this.from)}: use an intermediate prefix`,
       )
     return name
   }

@@ -21,21 +21,21 @@ interface DeleteOptions extends NotationFlags {
 export function addDelete(program: Command, invocation: Invocation): void {
   const command = program
     .command('delete')
-    .description('delete a key; exits with 1 if it is missing')
+    .description('delete a key or a prefix; exits with 1 if nothing was deleted')
     .addArgument(new TextArgument('[key]'))
-    .addOption(new PrefixOption('--prefix <p>', 'delete all keys with this prefix instead, at once'))
-    .option('--all', 'delete all keys of the store, at once')
+    .addOption(new PrefixOption('--prefix <prefix>', 'atomically delete all keys with this prefix'))
+    .option('--all', 'atomically delete all keys in the store')
     .addHelpText(
       'after',
-      '\nWith --prefix or --all, the default of --timeout is 2m: deleting many keys takes a while.',
+      '\nWith --prefix or --all, --timeout defaults to 2m, because deleting many keys takes a while.',
     )
   addNotationOptions(command).action(async (word: string | undefined, given: DeleteOptions) => {
     const notation = notationOf(given)
     if ([word, given.prefix, given.all].filter((way) => way !== undefined).length !== 1)
-      throw new UsageError('give a key, --prefix or --all')
+      throw new UsageError('specify exactly one of a key, --prefix or --all')
     // Such as `--prefix "$P"` in a script where P is not set.
     if (given.prefix === '')
-      throw new UsageError('an empty prefix would mean all keys: if you want that, say --all')
+      throw new UsageError('an empty prefix matches every key: use --all to delete them all')
     if (word === undefined) {
       const prefix = decode(given.prefix ?? '', notation)
       return await withClient(command, invocation, async (call) => {
@@ -55,7 +55,7 @@ export function addDelete(program: Command, invocation: Invocation): void {
       if (deleted || call.options.json) {
         await printResult(call, { deleted, revision }, `deleted (revision ${revision})`)
       } else {
-        await printMiss(call, `there is no key ${display(key, notation)}`)
+        await printMiss(call, `key not found: ${display(key, notation)}`)
         await suggestPrefix(call, key, 'delete', revision)
       }
       return deleted ? ExitCode.Ok : ExitCode.NotFound

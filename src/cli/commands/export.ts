@@ -11,10 +11,10 @@ import { withClient, type Call } from '../with-client.ts'
 export function addExport(program: Command, invocation: Invocation): void {
   const command = program
     .command('export')
-    .description('write all entries with a prefix to a file, one JSON object a line; see also `balsa import`')
-    .argument('<prefix>', 'such as jobs/; "" for all keys')
-    .argument('<file>', 'a new file or a pipe; - is standard output')
-    .option('--force', 'replace the file if it exists')
+    .description('export the entries under a prefix as JSON lines; see also `balsa import`')
+    .argument('<prefix>', 'key prefix, such as jobs/, or "" for all keys')
+    .argument('<file>', 'output file or pipe, or - for standard output')
+    .option('--force', 'overwrite the file if it exists')
     .action(async (prefix: string, name: string, { force = false }: { force?: boolean }) => {
       await withClient(command, invocation, async (call) => {
         const { signal = new AbortController().signal } = call.options

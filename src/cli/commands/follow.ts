@@ -21,21 +21,21 @@ interface FollowOptions {
 export function addFollow(program: Command, invocation: Invocation): void {
   const command = program
     .command('follow')
-    .description('make a new cluster a read-only copy of another, or show its lag')
-    .argument('[source]', 'its endpoints, separated by commas; for etcd: etcd://HOST:PORT')
-    .option('--prefix <prefix>', 'only the keys with this prefix (default: all)')
-    .option('--promote', 'stop following, for good, and take writes')
+    .description('make a new cluster a read-only standby of another, or show its lag')
+    .argument('[source]', 'comma-separated endpoints of the source cluster, or etcd://HOST:PORT for etcd')
+    .option('--prefix <prefix>', 'replicate only keys with this prefix (default: all keys)')
+    .option('--promote', 'stop following permanently and accept writes')
     .option('--force', 'promote even if the copy is incomplete')
-    .option('--recopy', 'copy a source that cannot be verified; deletes keys that the source lacks')
+    .option('--recopy', 'copy a source that cannot be verified; deletes keys that are not in the source')
   command.action(
     async (
       source: string | undefined,
       { prefix, promote = false, force = false, recopy = false }: FollowOptions,
     ) => {
-      if (promote && source !== undefined) throw new UsageError('give a source or --promote, not both')
-      if (force && !promote) throw new UsageError('--force goes with --promote')
+      if (promote && source !== undefined) throw new UsageError('specify either a source or --promote, not both')
+      if (force && !promote) throw new UsageError('--force requires --promote')
       if (source === '' || ((prefix !== undefined || recopy) && source === undefined))
-        throw new UsageError('give the address of the cluster to follow')
+        throw new UsageError('specify the address of the cluster to follow')
       await withClient(command, invocation, async (call) => {
         if (source === undefined && !promote) return show(call)
         const { options } = call
@@ -44,7 +44,7 @@ export function addFollow(program: Command, invocation: Invocation): void {
         const { revision, lastRevision } = await askFollow(request, { ...options, timeoutMs })
         const words = promote
           ? `Promoted, with all changes up to revision ${lastRevision}. Writes continue after revision ${revision}.`
-          : `Following ${source}, which is at revision ${revision}. \`balsa follow\` shows the progress.`
+          : `Following ${source}, which is at revision ${revision}. Run \`balsa follow\` to see the progress.`
         await printResult(call, promote ? { revision, lastRevision } : { source, revision }, words)
         return ExitCode.Ok
       })
@@ -56,7 +56,7 @@ async function show(call: Call): Promise<number> {
   const status = await call.client.status()
   if (!status.leader) throw new UnavailableError(summaryOf(status))
   const follow = followStatusOf(status)
-  const words = follow ? followInWords(follow) : 'This cluster follows no other.'
+  const words = follow ? followInWords(follow) : 'This cluster is not following another cluster.'
   await printResult(call, { follow: follow ?? null }, escapeField(words, call.invocation.context.stdout))
   const isWell = follow?.error === '' && !follow.copying && follow.sourceRevision > 0
   return isWell ? ExitCode.Ok : ExitCode.Unavailable

@@ -32,11 +32,11 @@ interface Tally {
 export function addImport(program: Command, invocation: Invocation): void {
   const command = program
     .command('import')
-    .description('import a Balsa, Consul or etcd export, or JSON, YAML or .env settings; overwrites keys')
-    .argument('<file>', 'the file; - is standard input')
+    .description('import a Balsa, Consul or etcd export, or JSON, YAML or .env settings; overwrites existing keys')
+    .argument('<file>', 'input file, or - for standard input')
     .addOption(new Option('--format <format>', 'file format; detected if omitted').choices(FORMATS))
-    .option('--prefix <p>', 'prepend this to every key, such as app/; required for settings')
-    .option('--dry-run', 'list the keys that would be created or updated, and write nothing')
+    .option('--prefix <prefix>', 'prepend this to every key, such as app/; required for settings')
+    .option('--dry-run', 'list the keys that would be created or updated, without writing them')
     .action(async (path: string, given: ImportOptions) => {
       const tally: Tally = { keys: 0, changes: 0 }
       try {

@@ -16,7 +16,7 @@ import {
 import { type Call, printMiss, printResult, withClient } from '../with-client.ts'
 
 const ID_HELP =
-  'as `balsa lease ls` or `balsa get --long` shows it; or 0x and the id from a lock key or etcdctl'
+  'lease id from `balsa lease ls` or `balsa get --long`; prefix an id from a lock key or etcdctl with 0x'
 
 /** `revoke` names this many keys. With `--json`, it lists all. */
 const MAX_NAMED_KEYS = 20
@@ -30,21 +30,21 @@ interface LeaseId {
 
 /** `balsa lease ls | show ID | revoke ID`: the leases of all clients. Exits with 1 if there is no such lease. */
 export function addLease(program: Command, invocation: Invocation): void {
-  const lease = program.command('lease').description('list leases, show their keys, or end one')
+  const lease = program.command('lease').description('list, inspect or revoke leases')
   lease
     .command('ls')
     .alias('list')
-    .description('list all leases, the next to end first: id, tab, time left')
+    .description('list all leases and their remaining time, soonest to expire first')
     .action((_: object, command: Command) => withClient(command, invocation, list))
   addNotationOptions(lease.command('show'))
-    .description('show the time that a lease has left, and its keys')
+    .description('show the remaining time and the keys of a lease')
     .argument('<id>', ID_HELP, parseId)
     .action((id: LeaseId, flags: NotationFlags, command: Command) =>
       withClient(command, invocation, (call) => show(call, id, notationOf(flags))),
     )
   lease
     .command('revoke')
-    .description('end a lease now, and delete its keys')
+    .description('revoke a lease and delete its keys')
     .argument('<id>', ID_HELP, parseId)
     .action((id: LeaseId, _: object, command: Command) =>
       withClient(command, invocation, (call) => revoke(call, id)),
@@ -125,7 +125,7 @@ function deletionNote(keys: readonly Uint8Array[] | undefined): string {
 async function missing(call: Call, { id, hexId }: LeaseId, result: object): Promise<number> {
   if (call.options.json) await printResult(call, result, '')
   const hint = hexId === undefined ? '' : `. If the id is from a lock key or etcdctl, use 0x${id}`
-  await printMiss(call, `there is no lease ${id}: it has ended, or never existed${hint}`)
+  await printMiss(call, `lease ${id} not found: it has expired, was revoked or never existed${hint}`)
   return ExitCode.NotFound
 }
 
@@ -138,7 +138,7 @@ function parseId(text: string): LeaseId {
   const hex = /(?:^|\/)([\da-f]+)$/i.exec(text)?.[1]
   if (hex !== undefined && decimalId(`0x${hex}`) !== undefined)
     throw new InvalidArgumentError(`Lock keys and etcdctl show ids in hexadecimal: use 0x${hex}.`)
-  throw new InvalidArgumentError(`Give the id ${ID_HELP}.`)
+  throw new InvalidArgumentError(`Expected a ${ID_HELP}.`)
 }
 
 function decimalId(literal: string): string | undefined {

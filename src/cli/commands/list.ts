@@ -19,8 +19,8 @@ import { printResult, withClient } from '../with-client.ts'
 export function addList(program: Command, invocation: Invocation): void {
   const command = program
     .command('ls')
-    .description('list the keys directly below a prefix; what is further below is one line that ends in /')
-    .argument('[prefix]', 'such as jobs/; all keys without it', '')
+    .description('list the keys directly under a prefix; deeper keys are collapsed into one line that ends in /')
+    .argument('[prefix]', 'key prefix, such as jobs/; omit for all keys', '')
   addNotationOptions(command).action(async (prefix: string, given: NotationFlags) => {
     const notation = notationOf(given)
     await withClient(command, invocation, async ({ client, options }) => {
@@ -45,8 +45,8 @@ export function addList(program: Command, invocation: Invocation): void {
 export function addCount(program: Command, invocation: Invocation): void {
   const command = program
     .command('count')
-    .description('print how many keys have a prefix')
-    .argument('[prefix]', 'such as jobs/; all keys without it', '')
+    .description('count the keys with a prefix')
+    .argument('[prefix]', 'key prefix, such as jobs/; omit for all keys', '')
   addNotationOptions(command).action(async (prefix: string, given: NotationFlags) => {
     await withClient(command, invocation, async (call) => {
       const range = { prefix: decode(prefix, notationOf(given)) }

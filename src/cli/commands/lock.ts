@@ -18,7 +18,7 @@ interface HoldOptions {
 export function addLock(program: Command, invocation: Invocation): void {
   const command = addHoldOptions(program.command('lock'))
     .description(
-      'wait for a lock, run a command while holding it, and exit with its code; $BALSA_LOCK_TOKEN is its fencing token',
+      "run a command while holding a lock; waits for the lock, sets $BALSA_LOCK_TOKEN to the fencing token, " + "and returns the command's exit code",
     )
     .usage('[options] <name> -- <command> [arguments...]')
     .argument('<name>')
@@ -35,12 +35,12 @@ export function addLock(program: Command, invocation: Invocation): void {
 export function addElect(program: Command, invocation: Invocation): void {
   const command = addHoldOptions(program.command('elect'))
     .description(
-      'stand for election; when it is won, say so and lead until ctrl-C, or run a command as `lock` does; `get --prefix NAME/` shows all candidates',
+      'campaign in a leader election; once elected, stays leader until Ctrl-C or runs a command like `lock`; ' + '`get --prefix NAME/` lists all candidates',
     )
     .usage('[options] <name> [-- <command> [arguments...]]')
     .argument('<name>')
     .argument('[command...]')
-    .option('--value <v>', 'what others see of this candidate', '')
+    .option('--value <value>', 'value to publish for this candidate', '')
   command.action((name: string, words: string[], given: HoldOptions) =>
     whileWaiting(command, invocation, given, async (call, options) => {
       const { signal } = options
@@ -59,7 +59,7 @@ export function addElect(program: Command, invocation: Invocation): void {
 function addHoldOptions(command: Command): Command {
   return command
     .addOption(
-      durationOption('--ttl <duration>', 'others may go on if this process is gone for this long').default(
+      durationOption('--ttl <duration>', 'release automatically if this process is unresponsive for this long').default(
         10_000,
         '10s',
       ),
@@ -67,7 +67,7 @@ function addHoldOptions(command: Command): Command {
     .addOption(
       durationOption(
         '--wait <duration>',
-        `give up after this time, with exit code ${ExitCode.Locked}; 0s: one try; by default, wait as long as it takes`,
+        `give up after this long and exit with ${ExitCode.Locked}; 0s tries once (default: wait indefinitely)`,
         1,
         0,
       ),
@@ -121,7 +121,7 @@ async function run(
 function tellLoss({ invocation }: Call): Promise<void> {
   return write(
     invocation.context.stderr,
-    'balsa: it was lost: the cluster could not be reached in time, or its key was deleted\n',
+    'balsa: lost the lock or leadership: the cluster was unreachable for too long, or the key was deleted\n',
   )
 }
 

@@ -18,8 +18,8 @@ export function addLogLevel(program: Command, invocation: Invocation): void {
   const command = program
     .command('log-level')
     .description('show the log level of the nodes, or set it until they restart')
-    .addArgument(new Argument('[level]', 'the new level').choices(LOG_LEVELS))
-    .option('--node <id>', 'only this node')
+    .addArgument(new Argument('[level]', 'new log level').choices(LOG_LEVELS))
+    .option('--node <id>', 'apply to this node only')
   command.action(async (level: string | undefined, { node }: { node?: string }) => {
     await withClient(command, invocation, async (call) => {
       const { nodes: all } = await call.client.status()
@@ -27,7 +27,7 @@ export function addLogLevel(program: Command, invocation: Invocation): void {
       const isDown = !all.some(({ reachable }) => reachable)
       const chosen = all.filter(({ id }) => node === undefined || id === node || isDown)
       if (chosen.length === 0)
-        throw new UsageError(`there is no node ${node}: give one of ${all.map(({ id }) => id).join(', ')}`)
+        throw new UsageError(`unknown node ${node}: expected one of ${all.map(({ id }) => id).join(', ')}`)
       const nodes = await Promise.all(chosen.map((each) => ask(each, level, call.options)))
       await printResult(call, { nodes }, nodes.map(inWords).join('\n'))
       return nodes.some((each) => 'error' in each) ? ExitCode.Unavailable : ExitCode.Ok
@@ -55,7 +55,7 @@ async function ask(node: NodeStatus, level: string | undefined, options: GlobalO
         error.code === 'PERMISSION_DENIED'
       )
         throw error
-      const advice = error.code === 'INVALID_ARGUMENT' ? 'it may be too old for this command: ' : ''
+      const advice = error.code === 'INVALID_ARGUMENT' ? 'the node may be too old for this command: ' : ''
       failure ??= advice + error.message
     }
   }

@@ -13,20 +13,20 @@ const milliseconds = wholeNumber(1, 3_600_000, 'milliseconds: ')
 export function addMaelstrom(program: Command, invocation: Invocation): void {
   program
     .command('maelstrom')
-    .description('run one node for Maelstrom: messages on standard input and output, all data in memory')
+    .description('run an in-memory node for Maelstrom on standard input and output')
     .configureHelp({ showGlobalOptions: false })
     .addOption(
-      new Option('--reads <how>', 'confirm reads by a majority, by the log, or (not linearizable) not at all')
+      new Option('--reads <mode>', 'how to confirm reads: with a majority, through the log, or not at all (not linearizable)')
         .choices(READS)
         .default('index'),
     )
     .addOption(
-      new Option('--heartbeat-ms <ms>', 'time between heartbeats of the leader')
+      new Option('--heartbeat-ms <ms>', 'heartbeat interval')
         .argParser(milliseconds)
         .default(50),
     )
     .addOption(
-      new Option('--election-ms <ms>', 'a follower waits this long for a heartbeat, up to twice')
+      new Option('--election-ms <ms>', 'election timeout; a follower waits between one and two times this long')
         .argParser(milliseconds)
         .default(500),
     )

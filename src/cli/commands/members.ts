@@ -9,7 +9,7 @@ import { type Cell, colours, drawTable, type Colours } from '../terminal.ts'
 /** The interval at which a learner is offered for promotion, in milliseconds. */
 const RETRY_MS = 500
 
-const FORCE = ['--force', 'also if that endangers the cluster'] as const
+const FORCE = ['--force', 'skip the safety checks'] as const
 
 interface Flags {
   readonly force?: boolean
@@ -22,7 +22,7 @@ interface Flags {
 export function addMembers(program: Command, invocation: Invocation): void {
   const command = program
     .command('members')
-    .description('show the members of the cluster, or change them')
+    .description('list or change the cluster members')
     .action(() =>
       withClient(command, invocation, async (call) => {
         const { timeoutMs } = call.options
@@ -34,7 +34,7 @@ export function addMembers(program: Command, invocation: Invocation): void {
     description: string,
     changeOf: (id: string, flags: Flags) => MemberChange,
   ): Command => {
-    const changing = command.command(name).description(description).argument('<id>', 'the name of the node')
+    const changing = command.command(name).description(description).argument('<id>', 'node id')
     return changing.action((id: string, ...[given]: [Flags]) =>
       withClient(changing, invocation, async (call) => {
         const { timeoutMs } = call.options
@@ -53,33 +53,33 @@ export function addMembers(program: Command, invocation: Invocation): void {
       }),
     )
   }
-  change('add', 'add a node as a learner: it gets all data, but does not vote yet', (id, flags) => ({
+  change('add', 'add a node as a learner, which receives all data but does not vote', (id, flags) => ({
     action: 'learner',
     id,
     peerAddress: flags.peerAddress,
     clientAddress: flags.clientAddress,
   }))
-    .requiredOption('--peer-address <host:port>', 'where the other nodes reach it')
-    .option('--client-address <host:port>', 'where clients reach it')
+    .requiredOption('--peer-address <host:port>', 'address that other nodes connect to')
+    .option('--client-address <host:port>', 'address that clients connect to')
     .option(...FORCE)
-  change('promote', 'make a learner that has caught up a voter', (id) => ({ action: 'voter', id })).option(
+  change('promote', 'promote a caught-up learner to a voter', (id) => ({ action: 'voter', id })).option(
     ...FORCE,
   )
   change('remove', 'remove a node from the cluster', (id) => ({ action: 'remove', id })).option(...FORCE)
-  change('update', 'tell the cluster the new addresses of a node', (id, flags) => ({
+  change('update', 'update the addresses of a node', (id, flags) => ({
     action: 'update',
     id,
     peerAddress: flags.peerAddress,
     clientAddress: flags.clientAddress,
   }))
-    .option('--peer-address <host:port>', 'where the other nodes reach it')
-    .option('--client-address <host:port>', 'where clients reach it')
+    .option('--peer-address <host:port>', 'address that other nodes connect to')
+    .option('--client-address <host:port>', 'address that clients connect to')
   change(
     'replace',
-    'let a node that has lost its disk take its old place: start it with an empty data directory first',
+    'replace a node that has lost its disk; start it with an empty data directory first',
     (id) => ({ action: 'replace', id }),
   )
-    .option('--learner', 'leave it a learner, and do not wait until it votes')
+    .option('--learner', 'keep it as a learner instead of waiting to promote it')
     .option(...FORCE)
 }
 
@@ -107,7 +107,7 @@ async function show(call: Call, members: readonly Member[]): Promise<number> {
 
 /** The members, as a table for people. */
 function membersTable(members: readonly Member[], paint: Colours): string {
-  const head = ['node', 'role', 'for clients', 'for nodes', 'state']
+  const head = ['node', 'role', 'client address', 'peer address', 'state']
   const rows = members.map((member) => {
     const { id, clientAddress, peerAddress, voter, leader } = member
     const role = leader ? 'leader' : voter ? 'voter' : 'learner'

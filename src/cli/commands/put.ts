@@ -16,30 +16,30 @@ interface PutFlags extends NotationFlags {
 export function addPut(program: Command, invocation: Invocation): void {
   const command = program
     .command('put')
-    .description('set a key, or several at once: all or none')
+    .description('set one or more keys atomically')
     .addArgument(
-      new TextArgument('<pairs...>', 'key value [key value …]; "-" as a value reads standard input as it is'),
+      new TextArgument('<pairs...>', 'key value [key value …]; a value of "-" is read from standard input, byte for byte'),
     )
     .usage('[options] <key> <value> [<key> <value> ...]')
     .addOption(
       durationOption(
         '--ttl <duration>',
-        'delete each key after this time, such as 30s, unless it is put again',
+        'delete each key after this duration, such as 30s, unless it is overwritten',
         MAX_TTL_DAYS,
       ),
     )
     .option(
       '--fast',
-      'done after one round trip, where the nodes allow it (--write-mode); prints no revision',
+      'complete in one round trip if the nodes allow it (--write-mode); prints no revision',
     )
   addNotationOptions(command).action(async (words: string[], given: PutFlags) => {
     const { ttl: ttlMs, fast = false } = given
     if (words.length % 2 !== 0) {
       throw new UsageError(
-        `put takes pairs of key and value; "${words.at(-1)}" has no value (for an empty value write ""; words that begin with a dash go after --)`,
+        `put takes key-value pairs, but "${words.at(-1)}" has no value ` + '(use "" for an empty value, and put arguments that start with a dash after --)',
       )
     }
-    if (ttlMs !== undefined && fast) throw new UsageError('give --ttl or --fast, not both')
+    if (ttlMs !== undefined && fast) throw new UsageError('specify either --ttl or --fast, not both')
     const notation = notationOf(given)
     const keys = words.filter((_, index) => index % 2 === 0).map((word) => decode(word, notation))
     const texts = words.filter((_, index) => index % 2 === 1)

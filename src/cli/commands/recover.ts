@@ -44,25 +44,25 @@ export function addRecover(program: Command, invocation: Invocation): void {
   const command = program
     .command('recover')
     .description(
-      'check the data of a stopped node, explain any damage, and repair what can be repaired safely',
+      'check and repair the data of a stopped node; explains any damage, and makes only safe repairs',
     )
     .addOption(new Option('--data <dir>', "the node's data directory").makeOptionMandatory())
     .addOption(
-      new Option('--yes', 'make the safe repair: rebuild a damaged state from the log or from another node'),
+      new Option('--yes', 'apply the safe repair: rebuild damaged state from the log or from another node'),
     )
     .addOption(
-      new Option('--set-aside', 'if the log is damaged: move the data aside, and leave an empty directory'),
+      new Option('--set-aside', 'if the log is damaged, move the data aside and leave an empty directory'),
     )
     .addOption(
       new Option(
         '--rebuild',
-        "treat the state as damaged although its checksums match, because it differs from the other nodes' state",
+        'treat the state as damaged despite valid checksums, because it has diverged from the other nodes',
       ),
     )
     .addOption(
       new Option(
         '--force-new-cluster',
-        'if a majority of the nodes is lost for ever: make a new cluster of this directory, with its node as the only member',
+        'if a majority of nodes is permanently lost, turn this directory into a new single-node cluster',
       ),
     )
     .addOption(allowIncompleteOption())
@@ -100,7 +100,7 @@ async function recover(
   context: RecoverContext,
 ): Promise<Report> {
   const directory = resolve(flags.data!)
-  if (!existsSync(directory)) throw new UsageError(`there is no directory ${directory}`)
+  if (!existsSync(directory)) throw new UsageError(`no such directory: ${directory}`)
   // Loaded only when needed, so that the other commands do not load LevelDB.
   const { NodeDisk } = await import('../../storage/node-disk.ts')
   const { examine } = await import('../../storage/recovery/examination.ts')
@@ -133,13 +133,11 @@ async function recover(
 }
 
 function intact(directory: string, { identity, log, leftBehind }: Examination): Report {
-  const whole = `Nothing is damaged: identity, mark, log (${entriesOf(log!)}) and state are intact.`
+  const whole = `No damage found: identity, mark, log (${entriesOf(log!)}) and state are intact.`
   const newest =
-    'If this is an older copy of the directory, the other nodes notice and refuse it when it starts. Without other nodes, ' +
-    'nobody notices.'
+    'If this is an older copy of the directory, the other nodes will reject the node when it starts. ' + 'In a single-node cluster, an older copy goes undetected.'
   const gone =
-    `But it was an older copy, and the cluster has continued with it. Acknowledged writes may be missing, which ` +
-    `${leftBehind.join(' and ')} still has. Run \`balsa recover\` there.`
+    'However, it was an older copy, and the cluster has continued from it. Acknowledged writes may be ' + `missing that still exist on ${leftBehind.join(' and ')}. Run \`balsa recover\` there.`
   return {
     ...about(directory, identity),
     damaged: 'nothing',
@@ -158,15 +156,10 @@ async function lostPromises(directory: string, found: Examination, flags: Recove
     damaged: damage === undefined ? ('copy' as const) : ('promises' as const),
     found: damage?.error.message ?? verdict!.finding,
     meaning:
-      'The node may have forgotten a vote that it gave, or an entry that it acknowledged. If it came back under its old ' +
-      'id, the cluster could elect two leaders in one term, or lose an acknowledged write. So ' +
-      'this cannot be repaired from the other nodes. ' +
-      'If the cluster has other nodes, they have all acknowledged writes, and keep working as long as a majority of them is ' +
-      'running. If it has none, its data exists only in backups.',
+      'The node may have forgotten a vote that it cast or an entry that it acknowledged. If it rejoined ' + 'as it is, the cluster could elect two leaders in one term or lose an acknowledged write, so ' + 'this cannot be repaired from the other nodes. ' + 'Any other nodes have all acknowledged writes, and keep serving as long as a majority is ' + 'running. If there are no other nodes, the data exists only in backups.',
   }
   const way =
-    `Then start the node with the empty directory, and let it take the place of the old one: balsa members replace ` +
-    `${identity?.nodeId ?? 'ID'}. If it was the only node of its cluster, restore a backup (\`balsa restore FILE\`).`
+    'Then start the node with the empty directory and replace the old member: balsa members replace ' + `${identity?.nodeId ?? 'ID'}. If it was the only node in its cluster, restore a backup (\`balsa restore FILE\`).`
   if (flags.setAside !== true) {
     const remedy = `\`balsa recover --data ${quote(directory)} --set-aside\` moves the data aside and deletes nothing. ${way}`
     return { ...report, remedy, done: false }
@@ -174,7 +167,7 @@ async function lostPromises(directory: string, found: Examination, flags: Recove
   await found.close()
   const { setDirectoryAside } = await import('../../storage/recovery/set-aside.ts')
   const aside = await setDirectoryAside(directory)
-  return { ...report, remedy: `The data is in ${aside} now. ${way}`, done: true }
+  return { ...report, remedy: `The data was moved to ${aside}. ${way}`, done: true }
 }
 
 /** Reports, or repairs, a directory without whose data the cluster has continued. */
@@ -190,15 +183,12 @@ async function leftBehind(
     damaged: 'leftBehind' as const,
     found: found.verdict!.finding,
     meaning:
-      `Log (${entriesOf(found.log!)}) and state are whole, and may hold the only copy of some writes. The cluster has ` +
-      'other writes in their place, and the two cannot be merged.',
+      `The log (${entriesOf(found.log!)}) and state are intact, and may hold the only copy of some writes. ` + 'The cluster has since accepted different writes, and the two histories cannot be merged.',
   }
   if (flags.yes !== true) {
     const again = `balsa recover --data ${quote(disk.path)} --yes --endpoints HOST:PORT,…`
     const remedy =
-      `\`balsa backup FILE --data ${quote(disk.path)}\` makes a backup of this directory. Restore it as a separate cluster ` +
-      `(\`balsa restore\`) to look for the missing writes. Then \`${again}\` keeps log and state under other names, and ` +
-      'lets the node continue with the state of the cluster.'
+      `Back up this directory with \`balsa backup FILE --data ${quote(disk.path)}\`, and restore it as a separate ` + `cluster (\`balsa restore\`) to look for the missing writes. Then run \`${again}\`, which renames ` + "the log and state and gives the node the cluster's state."
     return { ...report, remedy, done: false }
   }
   const { rejoin } = await import('../../storage/recovery/rebuild.ts')
@@ -224,15 +214,14 @@ async function damagedState(
     damaged: 'state' as const,
     found:
       found.damage?.error.message ??
-      "The state's checksums match. You say that it differs from the state of the other nodes.",
+      "The state's checksums are valid, but --rebuild treats it as diverged from the other nodes.",
     meaning:
-      `The log is whole (${entriesOf(log)}), so the node has all its votes and all entries that it acknowledged. Only the ` +
-      'state, which is built from the log, is damaged. It can be rebuilt. The node keeps its id.',
+      `The log is intact (${entriesOf(log)}), so the node still has all its votes and acknowledged entries. ` + 'Only the state, which is derived from the log, is damaged. It can be rebuilt, and the node keeps its id.',
   }
   const ownLog = log.recovered.boundary.index === 0
   const source = ownLog
     ? 'the node rebuilds it from its log when it starts'
-    : `a copy of another node's state takes its place, fetched from ${options.endpoints.join(', ')} (the log alone is not enough, because it begins after entry ${log.recovered.boundary.index})`
+    : `replaces it with a copy fetched from ${options.endpoints.join(', ')} ` + `(the log alone is not enough, because it starts after entry ${log.recovered.boundary.index})`
   if (flags.yes !== true) {
     const again = `balsa recover --data ${quote(disk.path)}${found.damage === undefined ? ' --rebuild' : ''} --yes${ownLog ? '' : ' --endpoints HOST:PORT,…'}`
     return { ...report, remedy: `\`${again}\` sets the damaged state aside, and ${source}.`, done: false }
@@ -242,10 +231,10 @@ async function damagedState(
     ? await rebuildFromLog(disk, systemClock({ keepAlive: true }), log)
     : await fromPeer(disk, found.identity!, log, options, context)
   const kept =
-    aside === undefined ? '' : `The damaged state is ${disk.path}/${aside} now; delete it when you like. `
+    aside === undefined ? '' : `The damaged state was moved to ${disk.path}/${aside} and can be deleted. `
   const remedy = ownLog
-    ? `${kept}Start the node: it rebuilds the state from its log.`
-    : `${kept}A copy of another node's state is in its place. Start the node.`
+    ? `${kept}Start the node, and it will rebuild the state from its log.`
+    : `${kept}A copy of another node's state has been installed. Start the node.`
   return { ...report, remedy, done: true }
 }
 
@@ -260,8 +249,7 @@ async function fromPeer(
   const { head, chunks } = await askForBackup(context, options, context.signal)
   if (!Buffer.from(head.clusterId).equals(identity.clusterId)) {
     throw new UsageError(
-      `${head.nodeId} belongs to the cluster "${head.clusterName}", this directory to "${identity.clusterName}": ` +
-        'give nodes of its own cluster with --endpoints',
+      `${head.nodeId} belongs to cluster "${head.clusterName}", but this directory belongs to "${identity.clusterName}": ` + 'set --endpoints to nodes of that cluster',
     )
   }
   try {
@@ -316,24 +304,20 @@ async function newCluster(
   const { following } = mirroring
   const { index, term } = log!.recovered.last
   const found =
-    `The directory is intact. Its last entry is of term ${term} and has index ${index}.` +
-    (verdict === undefined ? '' : ` But other nodes know of writes that it lacks: ${verdict.finding}`) +
+    `The directory is intact. Its last entry has term ${term} and index ${index}.` +
+    (verdict === undefined ? '' : ` However, other nodes know of writes that it is missing: ${verdict.finding}`) +
     (following === undefined
       ? ''
-      : ` It is the data of a standby of ${following.source}; as a new cluster, it follows no source and accepts writes.`) +
+      : ` It belongs to a standby of ${following.source}; as a new cluster, it follows no source and accepts writes.`) +
     (incomplete === undefined ? '' : ` ${incomplete}`)
   const report = { ...about(disk.path, identity), damaged: 'nothing' as const, found }
   if (flags.yes !== true) {
     return {
       ...report,
       meaning:
-        'If a majority of the nodes is lost for ever, this directory can become a new cluster with this node as its only ' +
-        'member. Everything in it stays. Writes that only the lost nodes had are lost, even if they were acknowledged. ' +
-        'The newest entries may never have been acknowledged; they count all the same.',
+        'If a majority of nodes is permanently lost, this directory can become a new cluster with this node as ' + 'its only member. All of its data is kept. Writes that only the lost nodes had are lost, even if they ' + 'were acknowledged. The latest entries are kept, even if they were never acknowledged.',
       remedy:
-        'If more than one directory has survived, run this command on each. Use the one whose last entry has the greatest ' +
-        'term; if terms are equal, the greatest index. Make sure that the other nodes do not run and will not start again. ' +
-        `Then: balsa recover --data ${quote(disk.path)} --force-new-cluster --yes` +
+        'If more than one directory survived, run this command on each. Pick the one whose last entry has the ' + 'highest term, then the highest index. Make sure that the other nodes are stopped and will not restart. ' + `Then run: balsa recover --data ${quote(disk.path)} --force-new-cluster --yes` +
         (incomplete === undefined ? '' : ' --allow-incomplete'),
       done: false,
     }
@@ -348,14 +332,12 @@ async function newCluster(
     ...report,
     revision,
     meaning:
-      `The directory is a new cluster now. ${identity!.nodeId} is its only member. ` +
-      `It continues at revision ${revision}, far above all that the old cluster can have reached.` +
+      `The directory is now a new cluster, with ${identity!.nodeId} as its only member. ` + `It continues at revision ${revision}, far above any that the old cluster could have reached.` +
       (archive
-        ? ` Its archive continues in a new folder, ${archive.location}/${archive.folder}; the old one is kept.`
+        ? ` Its archive continues in a new directory, ${archive.location}/${archive.folder}; the old one is kept.`
         : ''),
     remedy:
-      'Start the node as before. Let others join it with empty directories: balsa serve --id ID --join HOST:PORT. ' +
-      'Never start the old directories of the other nodes again.',
+      'Start the node as before. Add other nodes with empty directories: balsa serve --id ID --join HOST:PORT. ' + 'Never start the other nodes with their old directories again.',
     done: true,
   }
 }

@@ -98,65 +98,65 @@ interface Plan extends Pick<NewCluster, 'members' | 'nodes'> {
 export function addRestore(program: Command, invocation: Invocation): void {
   const command = program
     .command('restore')
-    .description('make a new cluster from a backup or an archive: all nodes on this machine, or one node')
+    .description('create a new cluster from a backup or an archive; restores all nodes on this machine, or a single node')
     .argument(
       '<file>',
-      "a backup, an etcd snapshot or etcd's member/snap/db, optionally in gzip or zip (- is standard input); or an archive: s3://bucket/path or a directory",
+      "a backup, an etcd snapshot or etcd's member/snap/db, optionally compressed with gzip or zip " + '(- for standard input); or an archive: s3://bucket/path or a directory',
     )
     .addOption(
-      new Option('--dir <dir>', 'a new or empty directory, for `balsa cluster start --dir`').argParser(
+      new Option('--dir <dir>', 'new or empty directory for a local cluster (`balsa cluster start --dir`)').argParser(
         parseDirectory,
       ),
     )
     .addOption(
       new Option(
         '--nodes <n>',
-        `number of nodes of the new cluster, 1 to 9 (default ${DEFAULT_NODES})`,
+        `number of nodes in the new cluster, 1 to 9 (default: ${DEFAULT_NODES})`,
       ).argParser(wholeNumber(1, 9)),
     )
     .addOption(
-      new Option('--node <id>', 'restore this node only, for `balsa serve --id`; with --data').conflicts(
+      new Option('--node <id>', 'restore only this node, for `balsa serve --id`; requires --data').conflicts(
         'dir',
       ),
     )
     .addOption(
-      new Option('--data <dir>', "that node's new or empty data directory").argParser(parseDirectory),
+      new Option('--data <dir>', 'new or empty data directory for --node').argParser(parseDirectory),
     )
     .addOption(
-      new Option('--members <ids>', 'the ids of all nodes of the new cluster, separated by commas').argParser(
+      new Option('--members <ids>', 'comma-separated ids of all nodes in the new cluster').argParser(
         (text) => text.split(',').map((id) => id.trim()),
       ),
     )
     .addOption(
       new Option(
         '--cluster-name <name>',
-        "the new cluster's name (default: the old name with a random suffix)",
+        'name of the new cluster (default: the old name with a random suffix)',
       ),
     )
   command.addOption(
     new Option(
       '--first-revision <revision>',
-      'the revision at which the new cluster begins, the same for all nodes (default: far above those of the old one)',
+      "starting revision of the new cluster; must be the same on all nodes (default: far above the old cluster's)",
     ).argParser(parseRevision),
   )
   command
     .addOption(
       new Option(
         '--final',
-        'etcd took no write after this snapshot: continue with its very next revision',
+        'continue at the very next revision; use only if etcd accepted no writes after this snapshot',
       ).conflicts('firstRevision'),
     )
     .option(
       '--root-password <password>',
-      'for a snapshot of etcd: the password of root, the same for all nodes; "-" reads it from standard input',
+      'root password for an etcd snapshot; must be the same on all nodes; "-" reads it from standard input',
     )
     .addOption(allowIncompleteOption())
   const point = new Option(
     '--restore-point <id>',
-    'the same moment of an archive on each machine; --node tells its id',
+    'restore point id, so that every machine restores the same state; run with --node to get it',
   ).conflicts(['at', 'revision', 'base'])
   addMomentOptions(command).addOption(point).addOption(formerName(point, '--moment <id>'))
-  command.addHelpText('after', '\nAn archive is restored to its newest moment unless you choose another.')
+  command.addHelpText('after', '\nBy default, an archive is restored to its latest state.')
   command.action(async (file: string, flags: RestoreFlags) => await restore(file, flags, command, invocation))
 }
 
@@ -201,7 +201,7 @@ async function restore(
         ? (['at', 'revision', 'base'] as const).find((flag) => flags[flag] !== undefined)
         : 'restore-point'
     if (flag !== undefined)
-      throw new UsageError(`--${flag} needs an archive: ${opened.name} is a backup, which holds one moment`)
+      throw new UsageError(`--${flag} requires an archive, but ${opened.name} is a backup, which has only one restore point`)
     await using source = await recognize(await decompressed(opened, signal))
     if (!source.isEtcd) return await restoreFrom(fromBackup(source, flags))
     await using handle = await openSeekable(source)
@@ -248,7 +248,7 @@ function warningsAbout({ mirroring }: SnapshotMeta): string[] {
   return [
     incompleteWarning(mirroring, 'the new cluster'),
     following &&
-      `the backup is of a standby of ${following.source}. The new cluster follows no source, and accepts writes.`,
+      `the backup was taken from a standby of ${following.source}. The new cluster follows no source and accepts writes.`,
     archive &&
       `the old cluster had an archive in ${archive.location}. The new cluster has none until you run \`balsa archive start\`.`,
   ].filter((warning) => warning !== undefined)
@@ -293,7 +293,7 @@ async function fromEtcd(
 function refuseEtcdFlags(name: string, { final, rootPassword }: RestoreFlags): void {
   if (final === undefined && rootPassword === undefined) return
   throw new UsageError(
-    `${final ? '--final' : '--root-password'} needs a file of \`etcdctl snapshot save\`, and ${name} is not one`,
+    `${final ? '--final' : '--root-password'} requires a file from \`etcdctl snapshot save\`, and ${name} is not one`,
   )
 }
 
@@ -396,10 +396,10 @@ async function fill(
 /** Plans a directory for `cluster start`. It stays marked until it is complete, so that nothing is started before. */
 async function planLocal(flags: RestoreFlags, self: readonly string[]): Promise<Plan> {
   if (flags.dir === undefined) {
-    throw new UsageError('give --dir DIR for a cluster on this machine, or --node ID --data DIR for one node')
+    throw new UsageError('specify --dir DIR for a local cluster, or --node ID --data DIR for a single node')
   }
   if (flags.data !== undefined || flags.members !== undefined)
-    throw new UsageError('--data and --members need --node')
+    throw new UsageError('--data and --members require --node')
   readClusterFile(resolve(flags.dir)) // throws if a restore is running there or was killed
   const directory = await EmptyDirectory.take(flags.dir)
   const dir = directory.path
@@ -415,7 +415,7 @@ async function planLocal(flags: RestoreFlags, self: readonly string[]): Promise<
     directory: dir,
     members: nodes.map(({ id }) => id),
     nodes,
-    advice: `Start it:\n  npx balsa cluster start --dir ${quote(flags.dir)}`,
+    advice: `To start it:\n  npx balsa cluster start --dir ${quote(flags.dir)}`,
     async finish(clusterName) {
       const layout = layoutCluster({ ...place, clusterName })
       writeClusterFile(dir, { clusterName, nodes: layout.map((node) => fileEntry(node, null)) })
@@ -441,11 +441,10 @@ async function planNode({
   restorePoint: moment,
 }: RestoreFlags): Promise<Plan> {
   if (nodes !== undefined)
-    throw new UsageError('--nodes is only for --dir; with --node give --members n1,n2,…')
+    throw new UsageError('--nodes applies only to --dir; with --node, use --members n1,n2,…')
   if (node === undefined || data === undefined || members === undefined || clusterName === undefined) {
     throw new UsageError(
-      'one node of a cluster needs --data DIR, --members n1,n2,… and --cluster-name NAME, ' +
-        'the last two the same for all nodes',
+      '--node requires --data DIR, --members n1,n2,… and --cluster-name NAME; ' + 'the last two must be the same on all nodes',
     )
   }
   if (!members.includes(node)) throw new UsageError(`${node} is not one of the members ${members.join(', ')}`)
@@ -455,7 +454,7 @@ async function planNode({
     members,
     nodes: [{ id: node, directory: directory.path }],
     advice:
-      `Restore the other members from the same ${moment === undefined ? 'file' : 'moment'}; start each with\n` +
+      `Restore the other members from the same ${moment === undefined ? 'file' : 'restore point'}, then start each with:\n` +
       `  npx balsa serve --id ${quote(node)} --data ${quote(data)} --cluster-name ${quote(clusterName)} --peers …`,
     finish: async () => {},
     abandon: () => directory.discard(),
@@ -507,8 +506,7 @@ class EmptyDirectory {
     }
     if (names.length === 0) return new EmptyDirectory(path, real, made)
     throw new UsageError(
-      `${path} is not empty (it has ${names[0]}). A backup can only be restored into a new or empty directory: ` +
-        'name another, or move away what is there',
+      `${path} is not empty (it contains ${names[0]}). A backup can only be restored into a new or empty ` + 'directory: choose another, or move its contents away',
     )
   }
 

@@ -14,8 +14,7 @@ const NOTATION = 'utf8'
 
 /** A warning for those who check passwords that come over an open connection. */
 const NO_TLS =
-  'balsa: without TLS, whoever can read the traffic has the passwords. `balsa certs` makes certificates,\n' +
-  'and --tls-cert and --tls-key of `balsa serve` turn TLS on.\n'
+  'balsa: without TLS, anyone who can read the traffic can see the passwords. Create certificates with\n' + '`balsa certs`, and turn on TLS with `balsa serve --tls-cert … --tls-key …`.\n'
 
 /** `$(cat FILE)` drops trailing newlines, so the file that set such a password does not log in. */
 const PADDED_PASSWORD =
@@ -27,7 +26,7 @@ type Way = (typeof WAYS)[number]
 
 /** `balsa auth`: switches the checks of rights on and off. */
 export function addAuth(program: Command, invocation: Invocation): void {
-  const auth = program.command('auth').description('check the rights of users, or stop it')
+  const auth = program.command('auth').description('turn access control on or off')
   const status = auth.command('status').description('show whether access control is on')
   status.action(() =>
     withClient(status, invocation, async (call) => {
@@ -38,7 +37,7 @@ export function addAuth(program: Command, invocation: Invocation): void {
   )
   for (const action of ['enable', 'disable'] as const) {
     const what =
-      action === 'enable' ? 'from now on, everybody needs a user with rights' : 'nobody is asked any more'
+      action === 'enable' ? 'require authentication and enforce permissions' : 'allow all requests without authentication'
     changing(auth.command(action).description(what), invocation, () => ({ action }))
   }
 }
@@ -55,16 +54,16 @@ async function isAuthEnabled({ client, options: { timeoutMs, signal } }: Call): 
 
 /** `balsa user`: the users, and their roles. */
 export function addUser(program: Command, invocation: Invocation): void {
-  const user = program.command('user').description('show the users, or change them')
+  const user = program.command('user').description('list or manage users')
   listing(user, invocation, ({ enabled, users }) => {
     const rows = users.map(({ name, roles }) => [name, roles.join(', ')])
-    return `${drawTable(['user', 'roles'], rows, colours(invocation.context))}\n${enabled ? 'Rights are checked.' : 'Rights are not checked: see `balsa auth enable`.'}`
+    return `${drawTable(['user', 'roles'], rows, colours(invocation.context))}\n${enabled ? 'Access control is on.' : 'Access control is off. Turn it on with `balsa auth enable`.'}`
   })
-  const passwordHelp = 'the password; "-" reads it from standard input'
+  const passwordHelp = 'the password, or "-" to read it from standard input'
   changing(
     user
       .command('add')
-      .description('add a user; without a password, it shows a certificate with its name')
+      .description('add a user; omit the password for certificate-only login')
       .argument('<name>')
       .argument('[password]', passwordHelp),
     invocation,
@@ -77,7 +76,7 @@ export function addUser(program: Command, invocation: Invocation): void {
   changing(
     user
       .command('password')
-      .description('set a password')
+      .description("set a user's password")
       .argument('<name>')
       .argument('<password>', passwordHelp),
     invocation,
@@ -97,8 +96,8 @@ export function addUser(program: Command, invocation: Invocation): void {
   )
   addToken(user, invocation)
   for (const [name, action, description] of [
-    ['grant', 'grantRole', 'give a user a role; the role "root" allows everything'],
-    ['revoke', 'revokeRole', 'take a role from a user'],
+    ['grant', 'grantRole', 'grant a role to a user; the "root" role allows everything'],
+    ['revoke', 'revokeRole', 'revoke a role from a user'],
   ] as const) {
     changing(
       user.command(name).description(description).argument('<user>').argument('<role>'),
@@ -110,18 +109,18 @@ export function addUser(program: Command, invocation: Invocation): void {
 
 /** `balsa role`: the roles, and what they allow. */
 export function addRole(program: Command, invocation: Invocation): void {
-  const role = program.command('role').description('show the roles, or change them')
+  const role = program.command('role').description('list or manage roles')
   listing(role, invocation, ({ roles }) => {
     const rows = roles.flatMap(({ name, permissions }) =>
       permissions.length === 0
-        ? [[name, 'nothing', '']]
+        ? [[name, 'none', '']]
         : permissions.map((each) => [name, wayOf(each), keysOf(each)]),
     )
-    return drawTable(['role', 'may', 'keys'], rows, colours(invocation.context))
+    return drawTable(['role', 'permission', 'keys'], rows, colours(invocation.context))
   })
   for (const [name, action, description] of [
-    ['add', 'addRole', 'add a role that allows nothing yet'],
-    ['delete', 'deleteRole', 'delete a role, and take it from all users'],
+    ['add', 'addRole', 'add a role with no permissions'],
+    ['delete', 'deleteRole', 'delete a role and revoke it from all users'],
   ] as const) {
     changing(role.command(name).description(description).argument('<role>'), invocation, ([of = '']) => ({
       action,
@@ -130,26 +129,26 @@ export function addRole(program: Command, invocation: Invocation): void {
   }
   const ranged = (command: Command): Command =>
     command
-      .argument('<key>', 'the key, or the first one of a range')
-      .argument('[to]', 'the first key after the range')
-      .option('--prefix', 'all keys that begin like that')
+      .argument('<key>', 'a key, or the start of a range')
+      .argument('[to]', 'end of the range (exclusive)')
+      .option('--prefix', 'treat the key as a prefix')
   changing(
     ranged(
       role
         .command('grant')
-        .description('let a role read or write keys')
+        .description('grant a role permission to read or write keys')
         .argument('<role>')
         .argument('<read|write|readwrite>'),
     ),
     invocation,
     ([of = '', way, key = '', to], flags) => {
-      if (!WAYS.includes(way as Way)) throw new UsageError(`"${way}" is none of ${WAYS.join(', ')}`)
+      if (!WAYS.includes(way as Way)) throw new UsageError(`invalid permission "${way}": expected one of ${WAYS.join(', ')}`)
       const [read, write] = [way !== 'write', way !== 'read']
       return { action: 'grantPermission', role: of, range: rangeOf(key, to, flags), read, write }
     },
   )
   changing(
-    ranged(role.command('revoke').description('take the permission for these keys').argument('<role>')),
+    ranged(role.command('revoke').description("revoke a role's permission for these keys").argument('<role>')),
     invocation,
     ([of = '', key = '', to], flags) => ({
       action: 'revokePermission',
@@ -204,7 +203,7 @@ async function read(password: string | undefined, { context }: Invocation): Prom
 }
 
 function rangeOf(key: string, to: string | undefined, { prefix }: Flags): Range {
-  if (prefix && to !== undefined) throw new UsageError('give the end of the range or --prefix, not both')
+  if (prefix && to !== undefined) throw new UsageError('specify either the end of the range or --prefix, not both')
   const from = decode(key, NOTATION)
   if (prefix) return { prefix: from }
   return to === undefined ? { key: from } : { from, to: decode(to, NOTATION) }
@@ -216,7 +215,7 @@ function wayOf({ read, write }: RolePermission): string {
 
 function keysOf({ from, to }: RolePermission): string {
   const text = (bytes: Uint8Array): string => display(bytes, NOTATION)
-  if (to === undefined) return from.length === 0 ? 'all' : `from ${text(from)} on`
+  if (to === undefined) return from.length === 0 ? 'all' : `from ${text(from)} onward`
   if (Buffer.concat([from, Buffer.of(0)]).equals(to)) return text(from)
   const last = from.at(-1)
   const isPrefix =
@@ -230,8 +229,8 @@ function keysOf({ from, to }: RolePermission): string {
 function addToken(user: Command, invocation: Invocation): void {
   const command = user
     .command('token')
-    .description('print a token with which you can log in for a while, without your password')
-    .addOption(durationOption('--ttl <duration>', 'how long, at most 30d (default 12h)', 30))
+    .description('issue a temporary token for logging in without a password')
+    .addOption(durationOption('--ttl <duration>', 'token lifetime, up to 30d (default: 12h)', 30))
   command.action(({ ttl: ttlMs }: { readonly ttl?: number }) =>
     withClient(command, invocation, async (call) => {
       const issued = await call.client.issueToken({ ttlMs, timeoutMs: call.options.timeoutMs })

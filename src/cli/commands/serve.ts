@@ -23,9 +23,9 @@ import { readText } from '../text-input.ts'
 const STOP_GRACE_MS = 10_000
 
 const EXIT_CODES = `
-Exit codes: 0 stopped by a signal, 2 wrong settings, 3 no address or cluster yet, 4 damaged data, 5 the disk
-failed, 6 the disk is full, 7 data of another node, cluster or format, 8 an older copy of the data, 70 a bug. The last
-line of the log says what to do.`
+Exit codes: 0 stopped by a signal, 2 invalid settings, 3 address or cluster unavailable, 4 damaged
+data, 5 disk failure, 6 disk full, 7 data from another node, cluster or format, 8 older copy of the
+data, 70 a bug. The last line of the log explains what to do.`
 
 type ServeOptions = { readonly config?: string; readonly withParent?: boolean } & ConfigSources['flags']
 
@@ -33,10 +33,10 @@ type ServeOptions = { readonly config?: string; readonly withParent?: boolean } 
 export function addServe(program: Command, invocation: Invocation): void {
   const command = program
     .command('serve')
-    .description('run one node; each option can also be set as BALSA_<NAME> or in the file of --config')
+    .description('run a node; every option can also be set as BALSA_<NAME> or in the --config file')
     .configureHelp({ showGlobalOptions: false })
-    .addOption(new Option('--config <file>', 'a JSON file of settings (or BALSA_CONFIG)'))
-    .addOption(new Option('--with-parent', 'end when the parent process does').hideHelp())
+    .addOption(new Option('--config <file>', 'JSON configuration file (or BALSA_CONFIG)'))
+    .addOption(new Option('--with-parent', 'exit when the parent process exits').hideHelp())
   for (const key of SETTING_KEYS) {
     const flag = flagOf(key)
     const { placeholder, description, defaultText } = SETTINGS[key]
@@ -99,7 +99,7 @@ async function serve(
   }
   if (typeof node === 'string') {
     joining?.stop()
-    logger.info({ reason: node }, 'the node is not started')
+    logger.info({ reason: node }, 'startup was interrupted')
     return 0
   }
   const { clientAddress, peerAddress, healthAddress } = node
@@ -108,15 +108,15 @@ async function serve(
     'the node is up',
   )
   const joined = joining?.join(node).finally(() => joining.stop())
-  joined?.catch((error: unknown) => logger.error({ err: error }, 'this node is no member of the cluster'))
+  joined?.catch((error: unknown) => logger.error({ err: error }, 'this node failed to join the cluster'))
   const reason = await Promise.race([node.stopped.then((error) => error ?? 'stopped'), stop.asked])
   joining?.stop()
   if (typeof reason !== 'string') {
-    logger.fatal({ err: reason }, 'the node stopped')
+    logger.fatal({ err: reason }, 'the node stopped unexpectedly')
     throw reason
   }
   const { drainMs } = config
-  logger.info({ reason, ...(drainMs > 0 && { drainMs }) }, 'the node stops')
+  logger.info({ reason, ...(drainMs > 0 && { drainMs }) }, 'the node is stopping')
   // A second signal says that nobody waits for the balancers.
   stop.onRepeat(() => void node.stop())
   await bounded(node.stop(), drainMs + STOP_GRACE_MS)
@@ -146,7 +146,7 @@ async function readConfigFile(
   if (path === undefined) return undefined
   const invisible = invisibleIn(path)
   if (invisible !== undefined) {
-    throw new ConfigurationError(`The name of the configuration file has ${invisible}. Remove it.`)
+    throw new ConfigurationError(`The configuration file name contains ${invisible}. Remove it.`)
   }
   let text: string
   try {
@@ -158,7 +158,7 @@ async function readConfigFile(
   try {
     return { path, content: parseJson(text) }
   } catch (error) {
-    const problem = error instanceof TextError ? ': ' : ' is not JSON: '
+    const problem = error instanceof TextError ? ': ' : ' is not valid JSON: '
     throw new ConfigurationError(`${path}${problem}${(error as Error).message}`, { cause: error })
   }
 }

@@ -21,7 +21,7 @@ export function shellOf(commands: Commands): AddCommand {
   return (program, invocation) => {
     program
       .command('shell')
-      .description('type commands for a cluster at a prompt; tab completes, ctrl-C ends a command')
+      .description('start an interactive shell; Tab completes, Ctrl-C cancels a command')
       .action(async () => {
         const { context } = invocation
         await using shell = new Shell(program, context, commands)
@@ -181,7 +181,7 @@ class Shell {
       const fixed = ['endpoints', 'tls', 'login'] as const
       if (fixed.every((name) => isDeepStrictEqual(given[name], this.#options[name]))) return
       throw new UsageError(
-        'a shell keeps its endpoints, certificates and user: start another one with these options',
+        'cannot change the endpoints, certificates or user in a shell: start a new shell with these options',
       )
     })
   }
@@ -214,8 +214,8 @@ class Shell {
       help.formatItem(command.name(), width, help.subcommandDescription(command), help),
     ])
     const more = [
-      'help get, and so on, for details; tab completes; exit, or ctrl-D',
-      'Put words with spaces in quotes: put greeting "hello world"',
+      'Type "help COMMAND" for details. Tab completes. Type exit or press Ctrl-D to quit.',
+      'Quote arguments that contain spaces: put greeting "hello world"',
     ]
     return [...lines, '', ...more, ''].join('\n')
   }

@@ -28,9 +28,9 @@ const WIDTH = 80
 export function addStatus(program: Command, invocation: Invocation): void {
   const command = program
     .command('status')
-    .description('show all nodes of the cluster; exits with 3 if there is no leader')
-    .option('--disk', 'show the disk space that each node uses, and the free space')
-    .option('--wide', 'show all columns in one table, and break no lines')
+    .description('show the status of all nodes; exits with 3 if there is no leader')
+    .option('--disk', 'show disk usage and free space for each node')
+    .option('--wide', 'show all columns in one table, without wrapping lines')
   command.action(async ({ disk, wide }: { disk?: true; wide?: true }) => {
     await withClient(command, invocation, async (call) => {
       const timeoutMs = Math.min(call.options.timeoutMs, LONGEST_WAIT_MS)
@@ -104,10 +104,10 @@ function diskColumns({ nodes }: ClusterStatus): Column[] {
     age: ({ disk }) => disk && `${(disk.checkpointAgeMs / 1000).toFixed(1)} s`,
     compacted: ({ disk, compactedRevision }) => disk && compactedRevision,
     free: ({ disk }) => bytes(disk?.freeBytes),
-    of: ({ disk }) => bytes(disk?.totalBytes),
+    total: ({ disk }) => bytes(disk?.totalBytes),
     space: ({ disk, reachable }) => {
       if (disk === null) return { text: reachable ? 'unknown' : 'unreachable', colour: 'bad' }
-      return disk.lowOnSpace ? { text: 'low: no writes', colour: 'bad' } : { text: 'enough', colour: 'good' }
+      return disk.lowOnSpace ? { text: 'low: no writes', colour: 'bad' } : { text: 'ok', colour: 'good' }
     },
   })
 }
@@ -153,7 +153,7 @@ function upgrade(status: ClusterStatus): string[] {
   if (versions.length < 2) return []
   const level = Math.max(...status.nodes.map(({ featureLevel }) => featureLevel ?? 0))
   return [
-    `The nodes run different versions (${versions.join(', ')}). The feature level is ${level}; new features wait until all nodes are upgraded.`,
+    `The nodes run different versions (${versions.join(', ')}). The feature level is ${level}; ` + 'new features stay disabled until all nodes are upgraded.',
   ]
 }
 
@@ -167,5 +167,5 @@ function fastWrites({ nodes }: ClusterStatus): string[] {
   }
   const { held, refused, pending } = total
   if (held + refused === 0) return []
-  return [`Fast writes, over all nodes: held ${held}, refused ${refused}, pending ${pending}.`]
+  return [`Fast writes across all nodes: held ${held}, refused ${refused}, pending ${pending}.`]
 }

@@ -25,8 +25,8 @@ const KEPT = 300
 export function addTop(program: Command, invocation: Invocation): void {
   const command = program
     .command('top')
-    .description('show the nodes and their load, renewed each second; until q or ctrl-C')
-    .option('--once', 'print it once; exits with 3 if there is no leader')
+    .description('show live load for each node; refreshes every second until you press q or Ctrl-C')
+    .option('--once', 'print once and exit; exits with 3 if there is no leader')
   command.action(async ({ once }: { once?: true }) => {
     const { context } = invocation
     const { stdout } = context
@@ -40,7 +40,7 @@ export function addTop(program: Command, invocation: Invocation): void {
       // A shell keeps the keyboard for its next line, and turns ctrl-C into a signal.
       const quit = context.shellClient ? undefined : () => ended.abort()
       using screen = isLive ? openScreen(context, quit) : undefined
-      const hint = `Press ${quit ? 'q' : 'ctrl-C'} to quit.`
+      const hint = `Press ${quit ? 'q' : 'Ctrl-C'} to quit.`
       const paint = colours(context)
       const history: ClusterStatus[] = []
       while (!ended.signal.aborted && !stdout.destroyed) {
@@ -187,5 +187,5 @@ function plots(history: readonly ClusterStatus[], width: number, paint: Colours)
     )
     return `${title.padEnd(10)}${numbers.join('')}${GAP}${bars.join('')}`
   })
-  return [paint.strong(`the leader${'now'.padStart(10)}${'peak'.padStart(10)}`), ...lines]
+  return [paint.strong(`leader    ${'now'.padStart(10)}${'peak'.padStart(10)}`), ...lines]
 }

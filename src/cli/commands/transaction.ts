@@ -12,7 +12,7 @@ import { readText } from '../text-input.ts'
 export function addTransaction(program: Command, invocation: Invocation): void {
   const command = program
     .command('transaction')
-    .description('do several things at once if all conditions hold; exits with 1 if one did not')
+    .description('run operations atomically if all conditions hold; exits with 1 if one does not')
     .argument(
       '<json>',
       '{"if":[{"key":"a","value":"1"}], "then":[{"put":"a","value":"2"}], "else":[{"get":"a"}]}; "-" reads it from standard input',
@@ -23,7 +23,7 @@ export function addTransaction(program: Command, invocation: Invocation): void {
       const result = await call.client.transaction(body, callOptions(call.options))
       await printResult(call, result, JSON.stringify(result, undefined, 2))
       if (result.succeeded) return ExitCode.Ok
-      await printMiss(call, 'a condition did not hold, so "else" was done')
+      await printMiss(call, 'a condition failed, so the "else" branch ran')
       return ExitCode.NotFound
     })
   })
@@ -33,7 +33,7 @@ function bodyOf(text: string): TransactionBody {
   try {
     return parseJson(text) as TransactionBody
   } catch (error) {
-    if (error instanceof TextError) throw new UsageError(`the transaction: ${error.message}`)
-    throw new UsageError(`a transaction is written in JSON: ${(error as Error).message}`)
+    if (error instanceof TextError) throw new UsageError(`invalid transaction: ${error.message}`)
+    throw new UsageError(`the transaction is not valid JSON: ${(error as Error).message}`)
   }
 }

@@ -7,13 +7,13 @@ import { printResult, withClient } from '../with-client.ts'
 export function addTransferLeader(program: Command, invocation: Invocation): void {
   const command = program
     .command('transfer-leader')
-    .description('hand leadership over to another node; clients wait for a moment, and no request fails')
-    .argument('[id]', 'the node that must lead; by default, the one that is ready first')
+    .description('transfer leadership to another node; requests are briefly delayed, but do not fail')
+    .argument('[id]', 'node that becomes leader (default: the first one that is ready)')
     .action(async (to: string | undefined) => {
       await withClient(command, invocation, async (call) => {
         const { timeoutMs } = call.options
         const { leader, term } = await call.client.transferLeader(to, { timeoutMs })
-        await printResult(call, { leader, term }, `${leader} leads in term ${term}`)
+        await printResult(call, { leader, term }, `${leader} is the leader in term ${term}`)
         return ExitCode.Ok
       })
     })

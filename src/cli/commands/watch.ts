@@ -29,14 +29,14 @@ interface WatchCommandOptions extends NotationFlags {
 export function addWatch(program: Command, invocation: Invocation): void {
   const command = program
     .command('watch')
-    .description('print changes as they come: revision, tab, key, tab, value; until ctrl-C')
-    .argument('[prefix]', 'only keys that begin with it', '')
+    .description('print changes as they happen; prints a tab-separated revision, key and value per line until Ctrl-C')
+    .argument('[prefix]', 'watch only keys with this prefix', '')
     .addOption(
-      new Option('--from-revision <r>', 'begin with the changes of this revision').argParser(parseRevision),
+      new Option('--from-revision <revision>', 'start with the changes at this revision').argParser(parseRevision),
     )
     .option(
       '--exec <command>',
-      'run this in a shell for each change, one after the other: $BALSA_TYPE is put or delete, $BALSA_KEY and $BALSA_REVISION say more, and the value is on standard input',
+      'run this shell command for each change, one at a time, with $BALSA_TYPE (put or delete), ' + '$BALSA_KEY and $BALSA_REVISION set and the value on standard input',
     )
   addNotationOptions(command).action(async (word: string, given: WatchCommandOptions) => {
     const notation = notationOf(given)
@@ -52,10 +52,10 @@ export function addWatch(program: Command, invocation: Invocation): void {
           if (exitCode === 0 && signal === undefined) continue
           const code = exitCode || new InterruptedError(signal!).exitCode
           // Whoever repeats the command with this revision misses nothing.
-          const again = `go on with --from-revision ${change.revision}`
+          const again = `resume with --from-revision ${change.revision}`
           await write(
             invocation.context.stderr,
-            `balsa: ${signal === undefined ? `the command ended with ${code}` : `ended by ${signal}`}; ${again}\n`,
+            `balsa: ${signal === undefined ? `the command exited with code ${code}` : `interrupted by ${signal}`}; ${again}\n`,
           )
           return code
         } else {

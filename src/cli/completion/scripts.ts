@@ -47,7 +47,7 @@ const FISH = `function __balsa_complete
     set -l line (commandline --current-process --cut-at-cursor)
     set -l lines (balsa completion fish --line="$line" 2>/dev/null </dev/null)
     if test "$lines[1]" = files
-        # A command that fish does not know gets its ordinary completion of files.
+        # fish falls back to ordinary file completion for an unknown command.
         complete --do-complete "__balsa_files "(commandline --current-token --cut-at-cursor)
     else
         string join -- \\n $lines[2..]

@@ -86,7 +86,7 @@ export function yamlItems(text: string): Item[] {
         const value = node && resolve(node, depth)
         for (const item of isSeq(value) ? value.items : [value]) {
           const source = item && resolve(item as Node, depth)
-          if (!isMap(source)) throw lineError(line, '<< merges only maps')
+          if (!isMap(source)) throw lineError(line, '<< can only merge maps')
           for (const [name, child] of fieldsOf(source, depth + 1))
             if (!merged.has(name)) merged.set(name, child)
         }

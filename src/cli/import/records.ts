@@ -37,7 +37,7 @@ export async function* recordItems(
     const fields = fieldsOf(part)
     if (isEmptyEnvelope(fields)) {
       warnOfUnknown(fields, ENVELOPE_FIELDS, line, warn)
-      if (fields.more === true) warn(line, 'the export is incomplete: etcd has more keys than its --limit')
+      if (fields.more === true) warn(line, 'the export is incomplete: it was truncated by --limit')
       continue
     }
     const format = given ?? formatOf(fields)
@@ -120,7 +120,7 @@ function itemOf(fields: Fields, format: RecordFormat, line: number, warn: Warn):
       // Consul and etcd write canonical base64, so anything else is probably text.
       const bytes = Buffer.from(text, 'base64')
       if (bytes.toString('base64') === text) return bytes
-      throw lineError(line, `"${name}" is not base64, as ${format} writes it; for text, pass --format balsa`)
+      throw lineError(line, `"${name}" is not base64, which the ${format} format requires; for plain text, pass --format balsa`)
     }
     try {
       return Buffer.from(decode(text, 'base64'))

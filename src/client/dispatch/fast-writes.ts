@@ -42,7 +42,7 @@ export class CopyBenefit {
   }
 
   /** Nodes that are low on disk space refuse writes. Copies would only make it uncertain what becomes of them. */
-  full(isFull: boolean): void {
+  setDiskFull(isFull: boolean): void {
     this.#isFull = isFull
   }
 
@@ -62,7 +62,7 @@ export class CopyBenefit {
   }
 
   /** The leader's answer to a write has arrived, which would have come without copies, too. */
-  answered(id: number): void {
+  responded(id: number): void {
     if (id !== this.#measured) return
     const now = this.#clock.now()
     const saved = Math.max(0, now - this.#doneAt) / Math.max(1e-3, now - this.#sentAt)
@@ -87,7 +87,7 @@ export class Tally {
   #isRenamed = false
 
   /** The write got another session. What the nodes hold is of the old one, and nobody would apply it. */
-  renamed(): void {
+  invalidate(): void {
     this.#isRenamed = true
   }
 

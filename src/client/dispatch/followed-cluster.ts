@@ -69,7 +69,7 @@ export class FollowedCluster {
    * A node says to which cluster it belongs. Returns undefined if it is the right one, else why the stream to it is of no use. A
    * WrongClusterError means that other nodes are not worth a try either.
    */
-  met(endpoint: string, cluster: ClusterIds): UnavailableError | WrongClusterError | undefined {
+  verify(endpoint: string, cluster: ClusterIds): UnavailableError | WrongClusterError | undefined {
     if (this.id.length === 0) return undefined
     switch (kinshipOf(cluster, this.#ids)) {
       case 'same':
@@ -77,12 +77,12 @@ export class FollowedCluster {
         this.#learn(cluster)
         return undefined
       case 'unconfirmed':
-        return new UnavailableError(`${endpoint} does not have the data of this client's cluster yet`)
+        return new UnavailableError(`${endpoint} has not received this cluster's data yet`)
       case 'successor':
         this.#moveOn(cluster)
-        return new UnavailableError('the cluster was restored a moment ago')
+        return new UnavailableError('the cluster was just restored')
       case 'ancestor':
-        return new UnavailableError(`${endpoint} has the data from before the cluster was restored`)
+        return new UnavailableError(`${endpoint} has data from before the cluster was restored`)
       case 'unrelated':
         return this.#metStranger(endpoint)
     }
@@ -91,7 +91,7 @@ export class FollowedCluster {
   #moveOn(cluster: ClusterIds): void {
     this.#ids = cluster
     this.#strangers.clear()
-    const why = new RestoredError('the cluster was restored: read the present again, and watch from there')
+    const why = new RestoredError('the cluster was restored: read the current state again, and watch from there')
     for (const listener of this.#restored) listener(why)
   }
 
@@ -105,8 +105,7 @@ export class FollowedCluster {
     if (2 * wrong.length <= this.#given.length || now - this.#misledSince < MISLED_MS)
       return new UnavailableError(`${endpoint} belongs to another cluster`)
     return new WrongClusterError(
-      `another cluster than the one that this client has worked with answers at ${wrong.join(', ')}: ` +
-        'correct the endpoints, or create a new client',
+      `the cluster at ${wrong.join(', ')} is not the one that this client was using: ` + 'fix the endpoints, or create a new client',
     )
   }
 }
@@ -199,7 +198,7 @@ export class FirstContact {
       lost: answered,
 
       told: ignored,
-      answered: ignored,
+      responded: ignored,
       held: ignored,
       drained: ignored,
       quiet: ignored,
@@ -238,6 +237,6 @@ function clustersIn(found: ReadonlyMap<string, ServerHello>, given: readonly str
 function mixed(clusters: readonly Met[]): WrongClusterError {
   const parts = clusters.map(({ addresses }) => addresses.join(', '))
   return new WrongClusterError(
-    `the endpoints lead to different clusters (${parts.join(' / ')}): give those of one`,
+    `the endpoints belong to different clusters (${parts.join(' / ')}): specify only one cluster's endpoints`,
   )
 }

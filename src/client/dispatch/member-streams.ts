@@ -23,7 +23,7 @@ interface Rest {
   readonly pauseMs: number
 }
 
-export interface MemberEvents extends Pick<NodeStreamEvents, 'answered' | 'held'> {
+export interface MemberEvents extends Pick<NodeStreamEvents, 'responded' | 'held'> {
   /** The stream has closed, or owes a response and has gone quiet. */
   failed(stream: NodeStream): void
 }
@@ -112,7 +112,7 @@ export class MemberStreams implements NodeStreamEvents {
   greeted(stream: NodeStream): void {
     const { endpoint } = stream.target
     const { nodeId } = stream.hello!
-    const isStrange = this.#cluster.met(endpoint, stream.hello!) !== undefined
+    const isStrange = this.#cluster.verify(endpoint, stream.hello!) !== undefined
     // The client may have moved on to the node's cluster just now, and dropped this stream with the others.
     if (this.#streams.get(endpoint) !== stream) return
     const isKnown = [...this.#streams.values()].some(
@@ -130,8 +130,8 @@ export class MemberStreams implements NodeStreamEvents {
     this.#events.held(stream, holdings)
   }
 
-  answered(stream: NodeStream, responses: readonly ServerResponse[]): void {
-    this.#events.answered(stream, responses)
+  responded(stream: NodeStream, responses: readonly ServerResponse[]): void {
+    this.#events.responded(stream, responses)
   }
 
   quiet(stream: NodeStream): void {

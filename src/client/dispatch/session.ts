@@ -58,15 +58,15 @@ export class SessionHolder {
   }
 
   /** Takes an answer, if it is to a request of its own. Returns the reason why the cluster opens no session, if that will not change. */
-  answered({ id, body }: ServerResponse, verdict: Verdict): ErrorDetail | undefined {
+  handleResponse({ id, body }: ServerResponse, verdict: Verdict): ErrorDetail | undefined {
     if (id === this.#closing?.id) this.#closing.done()
     if (id !== this.#opening?.id) return undefined
     this.#opening = undefined
     if (body.type === 'result' && body.result.session > 0) {
       this.#current = new ClientSession(body.result.session)
     } else if (body.type !== 'error') {
-      verdict.useless = new UnavailableError('a node opened a session without naming it')
-    } else if (!verdict.enter(body.error, false)) {
+      verdict.useless = new UnavailableError('a node opened a session but did not return its id')
+    } else if (!verdict.recordError(body.error, false)) {
       return body.error
     }
     return undefined

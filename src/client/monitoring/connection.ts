@@ -60,7 +60,7 @@ export class ConnectionState {
       this.#reporter.log('info', fields, 'connected')
     }
     if (isNew) this.#emit('leader', leader)
-    if (isNew && this.#leader !== undefined) this.#reporter.log('info', fields, 'the leader has changed')
+    if (isNew && this.#leader !== undefined) this.#reporter.log('info', fields, 'leader changed')
     this.#connected = true
     this.#leader = leader
   }

@@ -38,7 +38,7 @@ export function checkHooks(given: CallHooks | readonly CallHooks[] = []): readon
     const kinds = [typeof hooks?.onStart, typeof hooks?.onEnd].filter((kind) => kind !== 'undefined')
     if (kinds.length === 0 || kinds.some((kind) => kind !== 'function'))
       throw new InvalidArgumentError(
-        'hooks must be an object with the functions onStart, onEnd or both, or a list of such objects',
+        'hooks must be an object with an onStart or onEnd function, or an array of such objects',
       )
   }
   return all
@@ -63,7 +63,7 @@ export class Observation {
     this.#call = { name }
     this.#startedAt = clock.now()
     for (const each of hooks) {
-      const trace = reporter.guard('the hook onStart', () => each.onStart?.(this.#call))
+      const trace = reporter.guard('the onStart hook', () => each.onStart?.(this.#call))
       this.trace ??= validTrace(trace)
     }
   }
@@ -93,7 +93,7 @@ export class Observation {
     // A hook may use or close the client, which must not happen in the middle of a frame of answers.
     queueMicrotask(() => {
       for (const each of this.#hooks)
-        this.#reporter.guard('the hook onEnd', () => each.onEnd?.(Object.assign(this.#call, result)))
+        this.#reporter.guard('the onEnd hook', () => each.onEnd?.(Object.assign(this.#call, result)))
     })
   }
 }

@@ -51,7 +51,7 @@ const BOUNDS_SECONDS = [
 export function openTelemetry(api: OpenTelemetryApi): CallHooks {
   if (typeof api?.trace?.getTracer !== 'function' || typeof api.metrics?.getMeterProvider !== 'function')
     throw new InvalidArgumentError(
-      'openTelemetry takes the module @opentelemetry/api, with its trace and metrics',
+      'openTelemetry requires the @opentelemetry/api module, including trace and metrics',
     )
   const tracer = api.trace.getTracer(SCOPE)
   const spans = new Map<StartedCall, OtelSpan>()
@@ -84,12 +84,12 @@ export function openTelemetry(api: OpenTelemetryApi): CallHooks {
 function instrumentsOf(provider: OtelMeterProvider) {
   const meter = provider.getMeter(SCOPE)
   const duration = meter.createHistogram('db.client.operation.duration', {
-    description: 'Time from the start of a call to its end, with all attempts.',
+    description: 'Duration of a call, including all attempts.',
     unit: 's',
     advice: { explicitBucketBoundaries: [...BOUNDS_SECONDS] },
   })
   const retries = meter.createCounter('balsa.client.retries', {
-    description: 'Requests that were sent again.',
+    description: 'Number of retried requests.',
     unit: '{retry}',
   })
   return { provider, duration, retries }

@@ -21,7 +21,7 @@ export class Reporter {
   /** @throws InvalidArgumentError */
   constructor(logger?: Logger) {
     if (logger !== undefined && LEVELS.some((level) => typeof logger?.[level] !== 'function'))
-      throw new InvalidArgumentError(`logger must have the methods ${LEVELS.join(', ')}, as pino() has`)
+      throw new InvalidArgumentError(`logger must have the methods ${LEVELS.join(', ')}, like a pino logger`)
     this.#logger = logger
   }
 

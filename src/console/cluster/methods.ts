@@ -22,7 +22,7 @@ export function clusterMethods({
   return {
     cluster({ sinceMs = Infinity }) {
       if (typeof sinceMs !== 'number' || sinceMs < 0)
-        throw new InvalidArgumentError('sinceMs must be a number of milliseconds, 0 or more')
+        throw new InvalidArgumentError('sinceMs must be a non-negative number of milliseconds')
       return survey.overview(sinceMs)
     },
   }

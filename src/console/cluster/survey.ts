@@ -40,7 +40,7 @@ export interface SurveyParts {
 interface Report {
   status?: StatusResponse | undefined
   failure?: 'late' | 'refused' | undefined
-  isAsked: boolean
+  isPending: boolean
   samples: readonly Sample[]
 }
 
@@ -95,17 +95,17 @@ export class ClusterSurvey {
 
   async #askAll(members: readonly Peer[]): Promise<void> {
     this.#reports = new Map(
-      members.map(({ id }) => [id, this.#reports.get(id) ?? { isAsked: false, samples: [] }]),
+      members.map(({ id }) => [id, this.#reports.get(id) ?? { isPending: false, samples: [] }]),
     )
     await Promise.all(members.map((member) => this.#ask(member, this.#reports.get(member.id)!)))
   }
 
   async #ask({ id, connected }: Peer, report: Report): Promise<void> {
     if (!connected) report.status = report.failure = undefined
-    if (!connected || report.isAsked) return
+    if (!connected || report.isPending) return
     const { clock, ask } = this.#parts
     const missingMs = clock.now() - (report.samples.at(-1)?.at ?? -Infinity)
-    report.isAsked = true
+    report.isPending = true
     try {
       report.status = await ask(
         id,
@@ -117,7 +117,7 @@ export class ClusterSurvey {
       report.status = undefined
       report.failure = (error as { code?: number }).code === grpcStatus.DEADLINE_EXCEEDED ? 'late' : 'refused'
     }
-    report.isAsked = false
+    report.isPending = false
   }
 }
 
@@ -130,8 +130,8 @@ function silenceOf(
   if (!connected)
     return { reachable: false, health: `unreachable: ${refusal || `${self} has no connection to it`}` }
   if (failure === 'late')
-    return { reachable: false, health: `unreachable: it did not answer ${self} in time` }
-  const why = failure ? 'does not tell its status; it may run an older version' : 'has not answered yet'
+    return { reachable: false, health: `unreachable: it did not respond to ${self} in time` }
+  const why = failure ? 'does not report its status; it may be running an older version' : 'has not responded yet'
   return { reachable: true, health: `connected, but ${why}` }
 }
 

@@ -155,7 +155,7 @@ export function browsingMethods({
       const after = await at(revision)
       if (after?.modRevision !== revision)
         throw new CompactedError(
-          `the history has no change of this key at revision ${revision}: it may have been compacted`,
+          `no change to this key found at revision ${revision}: it may have been compacted`,
         )
       const before = await at(revision - 1)
       return {

@@ -91,11 +91,11 @@ export function changingMethods({
       const revision = revisionIn(request, 'revision', 1)
       const isInTree = (key: Buffer): boolean => key.subarray(0, prefix.length).equals(prefix)
       if (isInTree(to))
-        throw new InvalidArgumentError('the new prefix begins with the old one: choose one outside of it')
+        throw new InvalidArgumentError('the new prefix must not start with the old prefix')
       if (from.length === 0) {
         const { count } = await store.range(caller, { ...prefixRange(to), countOnly: true })
         if (count > 0) throw occupied()
-      } else if (!isInTree(from)) throw new InvalidArgumentError('"from" must begin with the prefix')
+      } else if (!isInTree(from)) throw new InvalidArgumentError('"from" must start with the prefix')
 
       const rest = { ...prefixRange(prefix), ...(from.length > 0 && { from }), limit: KEYS_IN_PART }
       const { entries, more } = await store.range(caller, rest, revision)
@@ -126,6 +126,6 @@ export function changingMethods({
 
 function occupied(): InvalidArgumentError {
   return new InvalidArgumentError(
-    'there are keys with the new prefix already: choose another one, or merge them with `balsa copy`',
+    'keys with the new prefix already exist: choose another prefix, or merge them with `balsa copy`',
   )
 }

@@ -10,7 +10,7 @@ import type { KeyState, KeyValue } from './types.ts'
 export function bytesIn<Request>(request: Request, name: keyof Request & string): Buffer {
   const field = request[name]
   if (typeof field === 'string' && !/[^\0-\xff]/.test(field)) return Buffer.from(field, 'latin1')
-  throw new InvalidArgumentError(`give "${name}" as a string with one character for each byte`)
+  throw new InvalidArgumentError(`"${name}" must be a string with one character per byte`)
 }
 
 /** Reads bytes that must not be empty. An empty prefix would mean all keys. */
@@ -24,13 +24,13 @@ export function keyIn<Request>(request: Request, name: keyof Request & string): 
 export function revisionIn<Request>(request: Request, name: keyof Request & string, least = 0): number {
   const field = request[name]
   if (typeof field === 'number' && Number.isSafeInteger(field) && field >= least) return field
-  throw new InvalidArgumentError(`give "${name}" as a revision: a whole number from ${least} on`)
+  throw new InvalidArgumentError(`"${name}" must be a revision: an integer of at least ${least}`)
 }
 
 /** Reads a value. */
 export function valueIn({ base64 }: { readonly base64?: unknown }): Buffer {
   const value = Buffer.from(typeof base64 === 'string' ? base64 : '', 'base64')
-  if (value.toString('base64') !== base64) throw new InvalidArgumentError('give "base64" as padded base64')
+  if (value.toString('base64') !== base64) throw new InvalidArgumentError('"base64" must be padded base64')
   return value
 }
 
@@ -39,7 +39,7 @@ export function leasesIn({ leases }: { readonly leases?: unknown }): bigint[] {
   const isId = (id: unknown): id is string =>
     typeof id === 'string' && /^[1-9]\d{0,18}$/.test(id) && BigInt(id) <= LARGEST_LEASE
   if (Array.isArray(leases) && leases.length > 0 && leases.every(isId)) return leases.map(BigInt)
-  throw new InvalidArgumentError('give "leases" as a list of ids, each a string of digits')
+  throw new InvalidArgumentError('"leases" must be a list of IDs, each a string of digits')
 }
 
 /** Writes an entry without its value. */

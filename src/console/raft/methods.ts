@@ -25,7 +25,7 @@ export function raftMethods(parts: ConsoleParts): Methods<'raft' | 'controlNode'
     // The nodes of a local cluster listen only on loopback, but a proxy may lead there.
     if (controlNode === undefined || !isLoopback)
       return new PermissionDeniedError(
-        'only nodes of `balsa cluster start` can be stopped and started, and only at an address on loopback',
+        'nodes can be stopped and started only in a cluster from `balsa cluster start`, and only over loopback',
       )
     const refusal = replica.rights.refusalOf(user, ADMINISTRATION)
     return refusal && toError(refusal, { write: false })
@@ -44,7 +44,7 @@ export function raftMethods(parts: ConsoleParts): Methods<'raft' | 'controlNode'
       const action = NODE_ACTIONS.find((each) => each === request.action)
       if (id === undefined || action === undefined)
         throw new InvalidArgumentError(
-          `give the "id" of a member, and an "action": ${NODE_ACTIONS.join(', ')}`,
+          `"id" must be a member, and "action" must be one of: ${NODE_ACTIONS.join(', ')}`,
         )
       if (id !== config.id || action === 'start') {
         await controlNode!(id, action).catch((error: Error) => {

@@ -14,7 +14,7 @@ const THEME = 'balsa-theme'
 
 /** The frame around the pages: navigation, login, and the state of the connection. */
 export function App() {
-  const { answer: session, error, reload } = useCall('session', {}, SESSION_MS)
+  const { data: session, error, reload } = useCall('session', {}, SESSION_MS)
   const { name, params } = useRoute()
   const page = name === '' ? PAGES[0] : PAGES.find((each) => each.name === name)
   const isAdmitted = session?.access === 'open' || session?.access === 'logged-in'
@@ -58,8 +58,8 @@ export function App() {
       <main ref={main} tabIndex={-1}>
         {error?.code === 'DISCONNECTED' ? (
           <p class="notice warn" role="alert">
-            The connection to {session?.node ?? 'the node'} is lost, so this page may be out of date.
-            Reconnecting… Every other node serves the console, too.
+            The connection to {session?.node ?? 'the node'} was lost, so this page may be out of date.
+            Reconnecting… You can also open the console on any other node.
           </p>
         ) : (
           <Problem error={error} />
@@ -80,7 +80,7 @@ function Content({ page, ...props }: PageProps & { readonly page: Page | undefin
   if (error !== undefined)
     return (
       <>
-        <h1>This page has failed</h1>
+        <h1>Something went wrong</h1>
         <Problem error={error} />
         <button onClick={retry}>Try again</button>
       </>
@@ -88,8 +88,8 @@ function Content({ page, ...props }: PageProps & { readonly page: Page | undefin
   if (page === undefined)
     return (
       <>
-        <h1>There is no such page</h1>
-        <a href={href('')}>Go to the start</a>
+        <h1>Page not found</h1>
+        <a href={href('')}>Go to the home page</a>
       </>
     )
   return <page.View {...props} />

@@ -58,13 +58,13 @@ export async function call<Name extends keyof Api>(
     // Browsers do not say why a request failed.
   }
   throw new CallError(
-    failure ?? { code: 'DISCONNECTED', message: 'the node does not answer', outcomeUnknown: true },
+    failure ?? { code: 'DISCONNECTED', message: 'the node is not responding', outcomeUnknown: true },
   )
 }
 
 export interface Called<Answer> {
   /** The last answer to this request. It stays while later calls fail. */
-  readonly answer?: Answer | undefined
+  readonly data?: Answer | undefined
   /** The error of the last call. */
   readonly error?: CallError | undefined
   /** Calls again at once. */
@@ -77,8 +77,8 @@ export function useCall<Name extends keyof Api>(
   request: RequestOf<Name>,
   everyMs?: number,
 ): Called<AnswerOf<Name>> {
-  const asked = JSON.stringify([name, request])
-  const [last, setLast] = useState<{ asked: string; answer?: AnswerOf<Name>; error?: CallError }>({ asked })
+  const requestKey = JSON.stringify([name, request])
+  const [last, setLast] = useState<{ requestKey: string; data?: AnswerOf<Name>; error?: CallError }>({ requestKey })
   const [reloads, setReloads] = useState(0)
   useEffect(() => {
     const ended = new AbortController()
@@ -86,19 +86,19 @@ export function useCall<Name extends keyof Api>(
     const poll = async (): Promise<void> => {
       while (!signal.aborted) {
         const outcome = await call(name, request, signal).then(
-          (answer) => ({ answer, error: undefined }),
+          (data) => ({ data, error: undefined }),
           (error: CallError) => ({ error }),
         )
         if (signal.aborted) return
-        setLast((before) => ({ ...(before.asked === asked && before), asked, ...outcome }))
+        setLast((before) => ({ ...(before.requestKey === requestKey && before), requestKey, ...outcome }))
         if (everyMs === undefined) return
         await nextPoll(everyMs)
       }
     }
     void poll()
     return () => ended.abort()
-  }, [asked, everyMs, reloads])
-  return { ...(last.asked === asked && last), reload: () => setReloads((count) => count + 1) }
+  }, [requestKey, everyMs, reloads])
+  return { ...(last.requestKey === requestKey && last), reload: () => setReloads((count) => count + 1) }
 }
 
 /**

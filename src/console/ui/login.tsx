@@ -9,13 +9,12 @@ export function Login({ session, onLogin }: { readonly session: Session; readonl
   if (session.access === 'insecure')
     return (
       <section class="card login">
-        <h1>Logging in needs TLS</h1>
+        <h1>Logging in requires TLS</h1>
         <p>
-          This cluster asks who you are, and at this address your password would cross the network in the
-          clear.
+          This cluster requires a login, but at this address your password would be sent unencrypted.
         </p>
         <p>
-          Turn on TLS for clients, or forward the port with <code>ssh -L</code> and open the console at{' '}
+          Enable TLS for clients, or forward the port with <code>ssh -L</code> and open the console at{' '}
           <code>localhost</code>.
         </p>
       </section>

@@ -65,7 +65,7 @@ async function currentRevision({ replica, store }: EtcdNode, caller: Caller): Pr
 /** Gives up on a client that stops reading, which would otherwise keep the temporary files forever. */
 function unlessStalled({ clock }: EtcdNode, sending: Promise<void>): Promise<void> {
   return new Promise((resolve, reject) => {
-    const message = `the client has read nothing of the snapshot for ${STALL_MS / 60_000} minutes`
+    const message = `the client has not read any snapshot data for ${STALL_MS / 60_000} minutes`
     const timer = clock.after(STALL_MS, () => reject(new UnavailableError(message)))
     sending.finally(() => timer.cancel()).then(resolve, reject)
   })

@@ -103,7 +103,7 @@ export function jsonGateway(services: EtcdServices): JsonGateway {
     const { method, responseType } = route
     try {
       const text = await bodyOf(request, maxBytes)
-      if (text === undefined) throw new JsonError(`the request has more than ${maxBytes} bytes`)
+      if (text === undefined) throw new JsonError(`the request body exceeds ${maxBytes} bytes`)
       const requests = await requestsIn(text, route, caller)
       const stream = services.streams.get(method.path)
       if (stream !== undefined) {
@@ -117,8 +117,8 @@ export function jsonGateway(services: EtcdServices): JsonGateway {
         return
       }
       const local = new LocalCall(method.path, requests[0]!, caller, {
-        answer: (answer) => respond(response, responseType, answer, caller),
-        answerInSlices: (length) => respondInSlices(response, responseType, length, caller),
+        respond: (message) => respond(response, responseType, message, caller),
+        respondInSlices: (length) => respondInSlices(response, responseType, length, caller),
         fail: (why) => refuse(response, why),
       })
       services.unary.get(method.path)!(local)
@@ -381,7 +381,7 @@ class LocalCall implements UnaryCall {
     path: string,
     request: Uint8Array,
     caller: Caller,
-    ended: Pick<LocalCall, 'answer' | 'answerInSlices' | 'fail'>,
+    ended: Pick<LocalCall, 'respond' | 'respondInSlices' | 'fail'>,
   ) {
     this.path = path
     this.request = request
@@ -391,8 +391,8 @@ class LocalCall implements UnaryCall {
     this.peerName = caller.peerName
     this.authorization = caller.authorization
     this.trace = caller.trace
-    this.answer = ended.answer
-    this.answerInSlices = ended.answerInSlices
+    this.answer = ended.respond
+    this.answerInSlices = ended.respondInSlices
     this.fail = ended.fail
     this.#caller = caller
   }

@@ -36,7 +36,7 @@ export async function runForOlderNodes(
       // Somebody has changed an entry that was to be kept.
       if (!succeeded) continue
       const [inner] = results
-      if (inner?.type !== 'transaction') throw new Error('the transaction in a transaction has no result')
+      if (inner?.type !== 'transaction') throw new Error('the nested transaction returned no result')
       ;({ succeeded, results } = inner)
     }
     return { revision: answer.revision, succeeded, results, past }

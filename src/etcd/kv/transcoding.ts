@@ -103,7 +103,7 @@ function retag(bytes: Buffer, start: number, end: number): void {
  * @param answer its entries are overwritten
  */
 export function transcodeRange({ revision, entries, rest }: ReadAnswer): RangeRead<readonly Uint8Array[]> {
-  if (!(entries instanceof EncodedEntries)) throw new TypeError('a range is answered with encoded entries')
+  if (!(entries instanceof EncodedEntries)) throw new TypeError('expected encoded entries in a range response')
   const { more = false, count = 0 } = rest ?? {}
   const { length } = entries
   let lastKey: Uint8Array | undefined

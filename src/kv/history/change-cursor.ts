@@ -61,7 +61,7 @@ export class ChangeCursor implements ChangeRead {
       return
     }
     // Not always `revision`: an empty store has one, too, and so has a gap between two clusters.
-    const first = replaced.line(this.#line)
+    const first = replaced.record(this.#line)
     this.#next = Math.min(first.revision, this.#parts.newest() + 1)
     const search = new LookBack({ index, replaced }, first.cell, first.revision)
     let place = search.step()
@@ -100,7 +100,7 @@ export class ChangeCursor implements ChangeRead {
         this.#position = position + 1
         this.#shown++
         budget -= CHANGE_BYTES + (row.value?.length ?? 0)
-        take(row, replaced.line(this.#line).place)
+        take(row, replaced.record(this.#line).place)
         this.#line = replaced.after(this.#line)
       }
       // The next changes come into this row.
@@ -135,7 +135,7 @@ export class ChangeCursor implements ChangeRead {
   /** All changes of a revision were shown. Skips the revisions that have none. */
   #endRevision(): void {
     const { replaced } = this.#parts
-    const next = this.#line < replaced.end ? replaced.line(this.#line).revision : Infinity
+    const next = this.#line < replaced.end ? replaced.record(this.#line).revision : Infinity
     this.#next = Math.min(next, this.#parts.newest() + 1)
     this.#shown = 0
   }

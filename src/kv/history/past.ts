@@ -73,7 +73,7 @@ export function pastRefusal(
 ): ErrorDetail | undefined {
   const oldestRevision = lineage.beyondGap(compactedRevision)
   if (asked < compactedRevision) {
-    const message = `revision ${asked} has been compacted away: the oldest that can be read is ${oldestRevision}`
+    const message = `revision ${asked} has been compacted: the oldest available revision is ${oldestRevision}`
     return { ...refusal('COMPACTED', message), oldestRevision }
   }
   const readable = lineage.beyondGap(asked)
@@ -85,7 +85,6 @@ export function pastRefusal(
 /** The message for a revision in a gap of the lineage. @param next the first revision after the gap */
 export function notInherited(revision: number, next: number): string {
   return (
-    `revision ${revision} is not known here: this cluster continues the state of another one, which it inherited ` +
-    `without that revision, and goes on from revision ${next}. Read the keys anew`
+    `revision ${revision} is not available: this cluster inherited another cluster's state without that revision, ` + `and continues from revision ${next}. Read the keys again`
   )
 }

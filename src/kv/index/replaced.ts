@@ -8,7 +8,7 @@ const WRAP = 2 ** 32
 
 interface Piece {
   readonly cells: Uint32Array
-  readonly places: Uint32Array
+  readonly locations: Uint32Array
   readonly older: Uint32Array
   /** The revision of each line's change, less that of the first line. 16 bits are enough unless revisions were skipped. */
   revisions: Uint16Array | Float64Array
@@ -72,7 +72,7 @@ export class Replaced {
     if (at === 0 || this.#pieces.length === 0) {
       this.#pieces.push({
         cells: new Uint32Array(PIECE),
-        places: new Uint32Array(PIECE),
+        locations: new Uint32Array(PIECE),
         older: new Uint32Array(PIECE),
         revisions: new Uint16Array(PIECE),
         firstRevision: revision,
@@ -80,7 +80,7 @@ export class Replaced {
     }
     const piece = this.#pieces.at(-1)!
     piece.cells[at] = cell
-    piece.places[at] = place
+    piece.locations[at] = place
     piece.older[at] = older
     const distance = revision - piece.firstRevision
     if (distance > 0xffff && piece.revisions instanceof Uint16Array)
@@ -95,7 +95,7 @@ export class Replaced {
     let high = this.#end
     while (low < high) {
       const middle = Math.floor((low + high) / 2)
-      if (this.line(middle).revision < revision) low = middle + 1
+      if (this.record(middle).revision < revision) low = middle + 1
       else high = middle
     }
     return this.after(low - 1)
@@ -115,12 +115,12 @@ export class Replaced {
   }
 
   /** A line by its full number, from `head` to below `end`. */
-  line(number: number): ReplacedChange {
+  record(number: number): ReplacedChange {
     const piece = this.#pieceOf(number)
     const at = number % PIECE
     return {
       cell: piece.cells[at]!,
-      place: piece.places[at]!,
+      place: piece.locations[at]!,
       revision: piece.firstRevision + piece.revisions[at]!,
     }
   }
@@ -147,13 +147,13 @@ export class Replaced {
 
   /** The revision of the change that a line is of. */
   revision(line: number): number {
-    return this.line(this.#numberOf(line)).revision
+    return this.record(this.#numberOf(line)).revision
   }
 
   /** The place of the change that was replaced; 0 if the key did not exist. */
   place(line: number): number {
     const number = this.#numberOf(line)
-    return this.#pieceOf(number).places[number % PIECE]!
+    return this.#pieceOf(number).locations[number % PIECE]!
   }
 
   /** The replaced change was moved. */
@@ -163,12 +163,12 @@ export class Replaced {
 
   /** The same as `place` for a line by its full number. */
   placeAt(number: number): number {
-    return this.#pieceOf(number).places[number % PIECE]!
+    return this.#pieceOf(number).locations[number % PIECE]!
   }
 
   /** The same as `setPlace` for a line by its full number. */
   setPlaceAt(number: number, place: number): void {
-    this.#pieceOf(number).places[number % PIECE] = place
+    this.#pieceOf(number).locations[number % PIECE] = place
   }
 
   /** The full number of a line, which is among the last 2^32. */

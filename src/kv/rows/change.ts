@@ -182,7 +182,7 @@ export class RowReader implements Change {
     const start = reader.position
     reader.expect(CHANGE, 'a row')
     const end = reader.uint() + reader.position
-    if (end > reader.end) throw new WireError('a row ends within a change')
+    if (end > reader.end) throw new WireError('a row ends in the middle of a change')
     this.position++
     this.size = end - start
     this.createRevision = this.version = this.checksum = this.ttlMs = 0
@@ -210,7 +210,7 @@ export class RowReader implements Change {
       else if (tag === 0x48) this.isOwnLease = reader.bool()
       else reader.skip(tag)
     }
-    if (reader.position !== end) throw new WireError('a change is longer than it says')
+    if (reader.position !== end) throw new WireError('a change exceeds its declared length')
     return true
   }
 

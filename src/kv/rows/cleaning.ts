@@ -105,7 +105,7 @@ export class Cleaning {
     this.#next = 1
     this.#end = directory.end
     this.#sparse = directory.neededPart() >= ENOUGH ? SPARSEST : Math.min(LEAST_SPARSE, this.#sparse + STEP)
-    const tooMany = directory.guards > Math.max(this.#tuning.guards, index.size)
+    const tooMany = directory.guards > Math.max(this.#tuning.maxTombstones, index.size)
     // A row that is not wholly before the compaction begins after this revision.
     this.#guardsUpTo = tooMany ? Math.max(0, compactedRevision - MOST_CHANGES) : 0
   }
@@ -124,7 +124,7 @@ export class Cleaning {
     for (let count = 0; count < RELEASES; count++) {
       const { head } = replaced
       if (head >= this.#written) return false
-      const { cell, place, revision } = replaced.line(head)
+      const { cell, place, revision } = replaced.record(head)
       if (revision > this.#compactedRevision) return false
       if (place !== 0) directory.release(place)
       if (cell !== 0 && replaced.isLine(head, cells.replaced(cell))) {
@@ -196,13 +196,13 @@ export class Cleaning {
     let line = newest
     let number = replaced.head
     while (replaced.place(line) !== place) {
-      if (replaced.line(number).place === place) {
+      if (replaced.record(number).place === place) {
         replaced.setPlaceAt(number, moved)
         return
       }
       number++
       line = replaced.older(line)
-      assert(line !== 0, 'a change that is needed is known in the index')
+      assert(line !== 0, 'a needed change must be in the index')
     }
     replaced.setPlace(line, moved)
   }

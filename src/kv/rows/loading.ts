@@ -154,9 +154,9 @@ class Loading {
   *finish(): Generator<void> {
     const { index, directory, hash, leases, compactedRevision } = this.contents
     const { cells } = index
-    const { revision, presentHash, rows } = this.#meta
+    const { revision, keysHash, rows } = this.#meta
     if (this.#settled !== revision) throw damaged(META_KEY, 'the newest changes are missing')
-    if (directory.size !== rows) throw damaged(META_KEY, `there are ${directory.size} rows, not ${rows}`)
+    if (directory.size !== rows) throw damaged(META_KEY, `found ${directory.size} rows, expected ${rows}`)
     for (const [cell, lease] of this.#leased) {
       if (!leases.attach(cell, cells.keyLength(cell), lease))
         throw damaged(META_KEY, `lease ${lease} is missing`)
@@ -167,7 +167,7 @@ class Loading {
       else if (cells.revision(cell) <= compactedRevision) deleted.push(cell)
       if (i % TURN_KEYS === 0) yield
     }
-    if (hash.value !== presentHash) throw damaged(META_KEY, 'some keys are missing or should not be there')
+    if (hash.value !== keysHash) throw damaged(META_KEY, 'some keys are missing or unexpected')
     // Nobody can read these keys any more. Their deletions stay on guard; see `Cleaning`.
     for (const cell of deleted) {
       directory.guard(cells.place(cell))
@@ -184,7 +184,7 @@ class Loading {
 export async function assertEmpty(reader: StateReader): Promise<void> {
   for (const prefix of [Prefix.Row, Prefix.Session, Prefix.Lease, Prefix.Event]) {
     for await (const page of reader.scan(prefixBytes(prefix))) {
-      if (page.length > 0) throw damaged(META_KEY, 'it is missing, but there are other records')
+      if (page.length > 0) throw damaged(META_KEY, 'it is missing, but other records exist')
     }
   }
 }

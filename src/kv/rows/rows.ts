@@ -58,7 +58,7 @@ export class Rows {
     } catch (error) {
       throw error instanceof DamagedDataError ? error : damaged(storeKey, 'it cannot be decoded', error)
     }
-    throw damaged(storeKey, 'the checksum of a change does not fit')
+    throw damaged(storeKey, "a change's checksum does not match")
   }
 
   #stored(storeKey: Uint8Array): Uint8Array {

@@ -84,7 +84,7 @@ export class Diagnosis {
       else if (input.type === 'persisted') this.#stored(id, 'writeId', input.writeId, now)
       else if (input.type === 'applied')
         while (batches.length > 0 && batches[0]!.last <= input.upTo) batches.shift()
-      else if (input.type === 'compact') log.debug('cutting the log', { upTo: input.upTo })
+      else if (input.type === 'compact') log.debug('trimming the log', { upTo: input.upTo })
       else if (input.type === 'fetched')
         log.debug('read entries from disk', { from: input.fetch.from, entries: input.entries.length })
     }
@@ -134,7 +134,7 @@ export class Diagnosis {
     if (lateMs <= log.limitMs) return
     const usedMs = this.#cpuMs - before
     const cause =
-      usedMs > lateMs / 2 ? 'its own work or garbage collection' : 'the machine to run this process'
+      usedMs > lateMs / 2 ? 'CPU-bound work or garbage collection' : 'the OS to schedule this process'
     log.slow('pause', lateMs, cause, { cpuMs: rounded(usedMs) })
   }
 
@@ -144,7 +144,7 @@ export class Diagnosis {
     if (UNLOGGED.has(type)) return
     if (type !== 'appendReply') {
       const granted = 'granted' in message ? message.granted : undefined
-      log.debug('received a message of an election', { type, peer, term, granted })
+      log.debug('received an election message', { type, peer, term, granted })
     } else if (!message.success) {
       log.debug('a follower rejected entries', { peer, term, conflictIndex: message.conflictIndex })
     } else {
@@ -154,7 +154,7 @@ export class Diagnosis {
       this.#rounds.delete(peer)
       const ms = now - round.sentAt
       if (ms > log.limitMs)
-        log.slow('round', ms, `the network and the disk of ${peer}`, { peer, index: round.upTo })
+        log.slow('round', ms, `the network and ${peer}'s disk`, { peer, index: round.upTo })
     }
   }
 }

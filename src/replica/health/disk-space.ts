@@ -160,7 +160,7 @@ export class SpaceGuard {
     this.#raiseAlert()
     if (low === wasLow) return
     if (low) logger.warn({ freeBytes, minFreeBytes }, 'low on disk space: only reads and deletes are allowed')
-    else logger.info({ freeBytes, minFreeBytes }, 'enough disk space again: writes are allowed')
+    else logger.info({ freeBytes, minFreeBytes }, 'disk space recovered: writes are allowed again')
   }
 }
 
@@ -200,7 +200,7 @@ export async function diskStatusOf(
     const lowOnSpace = guard.lowSpaceBytes !== undefined
     return { ...usage, ...space, stateSpace, lowOnSpace, checkpointAgeMs: Math.round(checkpointer.ageMs) }
   } catch (error) {
-    logger.warn({ err: error }, 'cannot read the status of the disk')
+    logger.warn({ err: error }, 'cannot read the disk status')
     return undefined
   }
 }

@@ -14,7 +14,7 @@ const RESUME_RATIO = 0.95
 
 export interface MemoryGaugeParts {
   readonly id: NodeId
-  readonly state: { readonly machine: Pick<StateMachine, 'indexUse' | 'keysFrom'> }
+  readonly state: { readonly machine: Pick<StateMachine, 'indexUsage' | 'keysFrom'> }
   /** The other members, with their memory limits in bytes; 0 or undefined if unknown. */
   readonly peers: () => readonly {
     readonly id: NodeId
@@ -64,7 +64,7 @@ export class MemoryGauge {
     for (const { id: peer, connected, memoryBytes } of peers())
       if (connected && memoryBytes && memoryBytes < limitBytes) [node, limitBytes] = [peer, memoryBytes]
     const budgets = indexBudgetsFor(limitBytes)
-    const { liveBytes, totalBytes } = state.machine.indexUse
+    const { liveBytes, totalBytes } = state.machine.indexUsage
     const totalRatio = totalBytes / budgets.totalBytes
     const usedRatio = Math.max(liveBytes / budgets.liveBytes, totalRatio)
     const wasLow = this.status.isLow
@@ -78,7 +78,7 @@ export class MemoryGauge {
     if (this.#hasWarned && !hadWarned)
       logger.warn(fields, 'memory is filling up: new keys will soon be refused. Delete keys or add memory')
     if (isLow && !wasLow) logger.warn(fields, 'low on memory: new keys and leases are refused')
-    if (wasLow && !isLow) logger.info(fields, 'enough memory again: new keys and leases are allowed')
+    if (wasLow && !isLow) logger.info(fields, 'memory recovered: new keys and leases are allowed again')
   }
 
   /** The refusal of a write that takes space; undefined if it is allowed. Without an operation, it counts as adding keys. */

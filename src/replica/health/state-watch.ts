@@ -81,21 +81,19 @@ export class StateWatch {
       return
     }
     const { index, others, wrong } = difference
-    const what = `after entry ${index} the state of this node differs from that of ${others.join(' and ')}`
+    const what = `this node's state differs from that of ${others.join(' and ')} after entry ${index}`
     this.#alarm =
       wrong === 'others'
-        ? `${what}: a majority agrees with this node, so theirs is damaged`
-        : `${what}, and nobody can tell whose is damaged`
+        ? `${what}: a majority agrees with this node, so their state is damaged`
+        : `${what}: cannot determine which state is damaged`
     this.#parts.logger.error(
       { index, others, wrong },
-      wrong === 'own' ? `${what}: this node's is damaged` : this.#alarm,
+      wrong === 'own' ? `${what}: this node's state is damaged` : this.#alarm,
     )
     if (wrong === 'own') {
       this.#events.damaged(
         new DamagedDataError(
-          `After entry ${index} the state of this node differs from that of ${others.join(' and ')}, and a majority ` +
-            'contradicts it. So it is damaged, and this node no longer serves it. ' +
-            '`balsa recover --data DIR --rebuild` explains how to rebuild it.',
+          `This node's state differs from that of ${others.join(' and ')} after entry ${index}, and a majority ` + 'disagrees with it. The state is damaged and is no longer served. ' + 'Run `balsa recover --data DIR --rebuild` to see how to rebuild it.',
         ),
       )
     } else if (wrong === undefined) this.#events.suspicious()

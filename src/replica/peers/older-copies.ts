@@ -62,7 +62,7 @@ export class OlderCopies {
   get alarm(): string | undefined {
     const { leftBehind } = this.#memory
     if (leftBehind.length === 0) return undefined
-    return `runs on an older copy of its data: acknowledged writes that ${leftBehind.join(' and ')} has may be missing`
+    return `runs on an older copy of its data: acknowledged writes held by ${leftBehind.join(' and ')} may be missing`
   }
 
   /** Records this start. Resolves when it is durable. Peers must not be told of it before. */
@@ -89,7 +89,7 @@ export class OlderCopies {
     if (!this.#isAlone()) return { reason }
     failed(leftBehind(self, id, directory.path))
     return {
-      reason: `${reason}, but the cluster has gone on with it, and so ${self} stops`,
+      reason: `${reason}, but the cluster has moved on with the older copy, so ${self} is stopping`,
       verdict: 'leftBehind',
     }
   }
@@ -166,10 +166,7 @@ export class OlderCopies {
     const [who, whose] = [leftBehind.join(' and '), leftBehind.length === 1 ? 'its' : 'their']
     logger.error(
       { leftBehind },
-      `this node was started on an older copy of its data directory while ${who} was away, ` +
-        'and the cluster has gone on with it. ' +
-        `Acknowledged writes may be missing that ${who} still has in ${whose} data directory. ` +
-        'Run `balsa recover --data DIR` there to see what can be done',
+      `this node was started on an older copy of its data directory while ${who} was offline, ` + 'and the cluster has moved on with it. ' + `It may be missing acknowledged writes that ${who} still has in ${whose} data directory. ` + 'Run `balsa recover --data DIR` there to see the options',
     )
   }
 
@@ -222,18 +219,13 @@ export function isOlderCopy(starts: readonly Start[], known: Start): boolean {
 
 function olderCopy(id: NodeId, knower: NodeId, path: string): OlderCopyError {
   return new OlderCopyError(
-    `${path} is an older copy of ${id}'s data directory (a restored disk, a snapshot of a virtual machine, a copy ` +
-      `beside the original): ${knower} knows of a newer one. This copy lacks votes that ${id} has given since, and ` +
-      `writes that it has acknowledged. So ${id} has stopped, and will not start on this copy again. ` +
-      `Give ${id} its newest directory back.`,
+    `${path} is an older copy of ${id}'s data directory (a restored disk, a VM snapshot, or a copy running ` + `alongside the original): ${knower} knows of a newer one. This copy lacks votes that ${id} has since cast and ` + `writes that it has acknowledged. ${id} has stopped and will not start on this copy again. ` + `Restart ${id} with its newest data directory.`,
   )
 }
 
 function leftBehind(id: NodeId, copy: NodeId, path: string): OlderCopyError {
   return new OlderCopyError(
-    `While ${id} was away, ${copy} was started on an older copy of its data directory, and the cluster has gone on ` +
-      `with it. Acknowledged writes may be missing there; those that ${id} still has are in ${path}. ` +
-      `So ${id} has stopped, because the cluster would overwrite them.`,
+    `While ${id} was offline, ${copy} was started on an older copy of its data directory, and the cluster has moved on ` + `with it. The cluster may be missing acknowledged writes; those that ${id} still has are in ${path}. ` + `${id} has stopped so that the cluster does not overwrite them.`,
     { leftBehind: true },
   )
 }

@@ -104,7 +104,7 @@ export class PeerHandler implements TransportHandler {
     const { id, driver } = this.#parts
     const own = driver.status.term
     return term > own + FARTHEST_AHEAD
-      ? `its term is ${term}, which no cluster can have reached since ${own}, the term of ${id}`
+      ? `its term ${term} is impossibly far ahead of ${id}'s term ${own}`
       : undefined
   }
 }

@@ -141,12 +141,12 @@ export class Checkpointer {
    */
   async writeUpTo(index: LogIndex): Promise<void> {
     while (this.#index < index) {
-      if (this.#paused) throw new UnavailableError('this node is taking over the state of another')
+      if (this.#paused) throw new UnavailableError('this node is installing a snapshot')
       if (this.#state.machine.isBusy) return
       const before = this.#index
       await (this.#writing ?? this.#write())
       if (this.#index === before && this.#writing === undefined && !this.#paused) {
-        throw new BrokenInvariantError(`The checkpoint does not advance beyond entry ${before}`)
+        throw new BrokenInvariantError(`The checkpoint is stuck at entry ${before}`)
       }
     }
   }

@@ -78,8 +78,7 @@ export class HistoryLimit {
     if (!this.#keepsAll || this.#hasWarned || this.usedPart(use) < NEARLY_FULL) return
     this.#hasWarned = true
     const message =
-      `history will soon take as much space as it may: then the revisions before ${use.nextRevision} go first. ` +
-      'Give it more with --max-history-bytes'
+      `history is nearing its size limit: revisions before ${use.nextRevision} will be discarded first. ` + 'To keep more, raise --max-history-bytes'
     this.#parts.logger.warn({ ...use, maxHistoryBytes, maxIndexBytes }, message)
   }
 }

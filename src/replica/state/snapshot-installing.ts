@@ -36,13 +36,13 @@ export function stateInstaller({
       const { index, term, checksum } = restored.applied
       if (index !== boundary.index || term !== boundary.term || checksum !== boundary.checksum) {
         throw new BrokenInvariantError(
-          `A snapshot of entry ${boundary.index} contains the state of entry ${index}`,
+          `The snapshot for entry ${boundary.index} contains the state as of entry ${index}`,
         )
       }
       state.machine = restored
       replaced()
       checkpointer.resume(store)
     })
-    logger.info({ index: boundary.index }, 'replaced the state by that of a snapshot')
+    logger.info({ index: boundary.index }, 'replaced the state with a snapshot')
   }
 }

@@ -90,7 +90,7 @@ export class SnapshotReceiving implements SnapshotReceiver {
         await builder.discard()
         return isOld
           ? { type: 'have' }
-          : { type: 'refuse', reason: 'its term is later than that of its sender' }
+          : { type: 'refuse', reason: "the snapshot's term is higher than its sender's" }
       }
       parts.logger.info({ peer: from, index: position.index }, `receiving a snapshot from ${from}`)
       const receiving: Receiving = {
@@ -132,7 +132,7 @@ export class SnapshotReceiving implements SnapshotReceiver {
     await this.#guarded(receiving, async () => {
       await builder.finish()
       if (this.#closed || receiving !== this.#current)
-        throw new TransferError('too late', { resumable: false })
+        throw new TransferError('the snapshot transfer was canceled', { resumable: false })
       receiving.finishing = true
       const { position, configuration } = builder.meta
       const counts = await parts.driver.receiveSnapshot({

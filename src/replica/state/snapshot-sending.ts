@@ -81,9 +81,9 @@ export class SnapshotSending {
     const delivered = await sending.transfer.done
     const { chunks, bytes } = source
     if (delivered)
-      logger.info({ peer: to, index: position.index, chunks, bytes }, `${to} has received the snapshot`)
+      logger.info({ peer: to, index: position.index, chunks, bytes }, `sent the snapshot to ${to}`)
     else
-      logger.warn({ peer: to, index: position.index, chunks, bytes }, `${to} has not received the snapshot`)
+      logger.warn({ peer: to, index: position.index, chunks, bytes }, `failed to send the snapshot to ${to}`)
     return delivered ? position : undefined
   }
 }

@@ -142,7 +142,7 @@ export class Proposals {
       this.#headIndex = first
     } else {
       let next = this.#headIndex + this.#inLog.length - this.#head
-      assert(first >= next, `entry ${next} is already proposed`)
+      assert(first >= next, `entry ${next} has already been proposed`)
       for (; next < first; next++) this.#inLog.push(CONFIGURATION)
       for (const write of batch) this.#inLog.push(write)
     }
@@ -152,7 +152,7 @@ export class Proposals {
   /** An entry was applied. Answers the write that proposed it, if that write waits here. */
   applied(entry: LogEntry, result: ApplyResult): void {
     if (this.#head === this.#inLog.length || entry.index < this.#headIndex) return
-    if (entry.index !== this.#headIndex) assert(false, `entry ${this.#headIndex} was passed over`)
+    if (entry.index !== this.#headIndex) assert(false, `entry ${this.#headIndex} was skipped`)
     const write = this.#inLog[this.#head]!
     this.#head++
     this.#headIndex++

@@ -211,7 +211,7 @@ export class Connection implements StreamOwner, FrameHandler {
       const { arriving } = this.#reader
       if (arriving !== 0) this.#streams.get(arriving)?.arriving()
       if (this.sending.unread > this.#limits.unreadBytes) {
-        throw new ConnectionError(ErrorCode.EnhanceYourCalm, 'the answers are not read')
+        throw new ConnectionError(ErrorCode.EnhanceYourCalm, 'too many unread responses')
       }
     } catch (error) {
       if (!(error instanceof ConnectionError)) throw error
@@ -235,7 +235,7 @@ export class Connection implements StreamOwner, FrameHandler {
   data(id: number, bytes: Buffer, from: number, to: number, length: number, ended: boolean): void {
     this.#receivable -= length
     if (this.#receivable < 0)
-      throw new ConnectionError(ErrorCode.FlowControlError, 'more data than the window allows')
+      throw new ConnectionError(ErrorCode.FlowControlError, 'flow-control window exceeded')
     this.#makeRoom(length)
     const stream = this.#streams.get(id)
     if (stream === undefined) {
@@ -278,7 +278,7 @@ export class Connection implements StreamOwner, FrameHandler {
       return
     }
     if (!this.#isServer || this.#reset.has(id)) return this.#assertBegun(id)
-    if (id % 2 === 0) throw new ConnectionError(ErrorCode.ProtocolError, `a client cannot begin stream ${id}`)
+    if (id % 2 === 0) throw new ConnectionError(ErrorCode.ProtocolError, `a client cannot open stream ${id}`)
     if (id <= this.#lastTheirs) throw new ConnectionError(ErrorCode.StreamClosed, `stream ${id} is closed`)
     this.#lastTheirs = id
     if (!(headers.isRequest || headers.isCut) || isWrong) this.refuse(id, ErrorCode.ProtocolError)
@@ -295,7 +295,7 @@ export class Connection implements StreamOwner, FrameHandler {
     stream.hear(this.#listener.requested?.(stream, headers))
     const wrong = ended ? stream.receiveEnd() : undefined
     if (wrong !== undefined) this.refuse(id, wrong)
-    if (id >= this.#limits.lastStream) this.drain('the connection has had all the streams that it may have')
+    if (id >= this.#limits.lastStream) this.drain('stream limit reached for this connection')
   }
 
   reset(id: number, code: number): void {
@@ -311,7 +311,7 @@ export class Connection implements StreamOwner, FrameHandler {
     this.#streamWindow = bytes
     for (const stream of this.#streams.values()) {
       if (!stream.enlargeWindow(more))
-        throw new ConnectionError(ErrorCode.FlowControlError, 'a window is too large')
+        throw new ConnectionError(ErrorCode.FlowControlError, 'flow-control window overflow')
     }
   }
 
@@ -352,7 +352,7 @@ export class Connection implements StreamOwner, FrameHandler {
       if (bytes === 0)
         throw new ConnectionError(ErrorCode.ProtocolError, 'WINDOW_UPDATE has an increment of 0')
       if (this.sending.enlargeWindow(bytes)) return
-      throw new ConnectionError(ErrorCode.FlowControlError, 'a window is too large')
+      throw new ConnectionError(ErrorCode.FlowControlError, 'flow-control window overflow')
     }
     const stream = this.#streams.get(id)
     if (stream === undefined) this.#assertBegun(id)
@@ -369,7 +369,7 @@ export class Connection implements StreamOwner, FrameHandler {
 
   #assertBegun(id: number): void {
     const last = (id % 2 === 1) === this.#isServer ? this.#lastTheirs : this.#lastOurs
-    if (id > last) throw new ConnectionError(ErrorCode.ProtocolError, `stream ${id} has not begun`)
+    if (id > last) throw new ConnectionError(ErrorCode.ProtocolError, `stream ${id} has not been opened`)
   }
 
   // ---- called by streams ----

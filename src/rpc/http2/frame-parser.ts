@@ -63,7 +63,7 @@ export class FrameParser {
       this.#greeted = true
     }
     if (this.#blocks.isOpen && (type !== FrameType.Continuation || id !== this.#blocks.stream)) {
-      throw wrong('a header block is interrupted')
+      throw wrong('header block interrupted by another frame')
     }
     switch (type) {
       case FrameType.Data:
@@ -100,7 +100,7 @@ export class FrameParser {
       case FrameType.Priority:
         return this.#priority(id, bytes, from, to)
       case FrameType.PushPromise:
-        throw wrong('nobody may push here')
+        throw wrong('server push is not allowed')
     }
     // Frames of other types are ignored (section 5.5).
     this.#flood.add()
@@ -139,7 +139,7 @@ export class FrameParser {
     assertConnection('SETTINGS', id)
     const isAck = has(flags, Flag.Ack)
     if (isAck ? to > from : (to - from) % 6 !== 0) {
-      throw new ConnectionError(ErrorCode.FrameSizeError, 'SETTINGS has a wrong length')
+      throw new ConnectionError(ErrorCode.FrameSizeError, 'SETTINGS has an invalid length')
     }
     if (isAck) return
     this.#flood.add()
@@ -164,7 +164,7 @@ export class FrameParser {
       throw wrong('MAX_FRAME_SIZE is out of range')
     }
     if (setting === Setting.InitialWindowSize && value > MAX_WINDOW) {
-      throw new ConnectionError(ErrorCode.FlowControlError, 'a window is too large')
+      throw new ConnectionError(ErrorCode.FlowControlError, 'INITIAL_WINDOW_SIZE is too large')
     }
   }
 
@@ -185,15 +185,15 @@ function wrong(message: string): ConnectionError {
 }
 
 function assertLength(type: string, length: number, right: number): void {
-  if (length !== right) throw new ConnectionError(ErrorCode.FrameSizeError, `${type} has ${length} bytes`)
+  if (length !== right) throw new ConnectionError(ErrorCode.FrameSizeError, `${type} has an invalid length of ${length} bytes`)
 }
 
 function assertConnection(type: string, stream: number): void {
-  if (stream !== 0) throw wrong(`${type} of a stream`)
+  if (stream !== 0) throw wrong(`${type} must be sent on stream 0`)
 }
 
 function assertStream(type: string, stream: number): void {
-  if (stream === 0) throw wrong(`${type} of no stream`)
+  if (stream === 0) throw wrong(`${type} must not be sent on stream 0`)
 }
 
 /** The start and the end of a padded frame's content. */
@@ -333,7 +333,7 @@ class HeaderBlocks {
     const { sentHeaderBytes } = this.#limits
     this.#bytes += to - from + PART_OVERHEAD
     if (this.#bytes > sentHeaderBytes) {
-      const message = `headers of more than ${sentHeaderBytes} bytes are not read to their end`
+      const message = `header block exceeds ${sentHeaderBytes} bytes`
       throw new ConnectionError(ErrorCode.EnhanceYourCalm, message)
     }
     if (!complete) {

@@ -119,7 +119,7 @@ export class HeaderDecoder {
     while (this.#at < to) {
       const byte = block[this.#at]!
       if ((byte & 0xe0) === 0x20) {
-        if (fields.length > 0 || isCut) throw broken('the size of the table changes after a field')
+        if (fields.length > 0 || isCut) throw broken('table size update after a field')
         this.#resize(this.#integer(0x1f))
         continue
       }
@@ -147,7 +147,7 @@ export class HeaderDecoder {
   #lookUp(index: number): Field {
     const field =
       index <= STATIC.length ? STATIC[index - 1] : this.#fields[this.#fields.length - (index - STATIC.length)]
-    if (field === undefined) throw broken(`there is no field ${index}`)
+    if (field === undefined) throw broken(`invalid field index ${index}`)
     return field
   }
 
@@ -159,7 +159,7 @@ export class HeaderDecoder {
   }
 
   #resize(bytes: number): void {
-    if (bytes > TABLE_BYTES) throw broken(`a table of ${bytes} bytes is larger than allowed`)
+    if (bytes > TABLE_BYTES) throw broken(`table size of ${bytes} bytes exceeds the limit`)
     this.changes++
     this.#maxTableBytes = bytes
     this.#evict()
@@ -179,7 +179,7 @@ export class HeaderDecoder {
       const byte = this.#byte()
       value += (byte & 0x7f) * factor
       // Digits of zero are limited, too: the factor would become infinite, and the value no number.
-      if (value > 2 ** 31 || factor > 2 ** 31) throw broken('a number is too large')
+      if (value > 2 ** 31 || factor > 2 ** 31) throw broken('integer overflow')
       if (byte < 0x80) return value
     }
   }
@@ -189,15 +189,15 @@ export class HeaderDecoder {
     const length = this.#integer(0x7f)
     const from = this.#at
     this.#at += length
-    if (this.#at > this.#end) throw broken('it is cut off')
+    if (this.#at > this.#end) throw broken('unexpected end of block')
     if (!isCoded) return this.#block.toString('latin1', from, this.#at)
     const text = decodeHuffman(this.#block, from, this.#at)
-    if (text === undefined) throw broken('a string is not encoded as it should be')
+    if (text === undefined) throw broken('invalid Huffman encoding')
     return text
   }
 
   #byte(): number {
-    if (this.#at >= this.#end) throw broken('it is cut off')
+    if (this.#at >= this.#end) throw broken('unexpected end of block')
     return this.#block[this.#at++]!
   }
 }
@@ -207,7 +207,7 @@ function sizeOf([name, value]: Field): number {
 }
 
 function broken(why: string): ConnectionError {
-  return new ConnectionError(ErrorCode.CompressionError, `a header block cannot be read: ${why}`)
+  return new ConnectionError(ErrorCode.CompressionError, `invalid header block: ${why}`)
 }
 
 /** Encodes fields without changing the dynamic table. So the result can be sent any number of times, on any connection. */

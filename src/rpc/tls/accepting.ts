@@ -100,14 +100,14 @@ export class TlsAcceptor {
     if (this.#wanted === 'none') return undefined
     if (shown === undefined) {
       if (this.#wanted === 'optional') return undefined
-      return 'this port asks for a certificate, and none was shown'
+      return 'this port requires a client certificate, but none was presented'
     }
     if (!authorized) {
       const code = String(authorizationError)
-      return `the certificate that was shown is refused: ${reasonOf(code) ?? 'it is not valid'} (${code})`
+      return `the client certificate was rejected: ${reasonOf(code) ?? 'it is not valid'} (${code})`
     }
     if (this.#wanted !== 'nodes' || shown.isForServers) return undefined
-    return 'this port is for nodes, and the certificate that was shown is one for clients'
+    return 'this port requires a node certificate, but a client certificate was presented'
   }
 }
 

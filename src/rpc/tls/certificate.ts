@@ -36,24 +36,24 @@ function dnsNames(list: string): string[] {
     .map((entry) => entry.slice(4))
 }
 
-const OTHER_AUTHORITY = 'it was issued by an authority that is not trusted here'
+const OTHER_AUTHORITY = 'it was issued by an authority that is not trusted'
 
 /** The reasons why OpenSSL refuses a certificate, by its codes. */
 const REASONS: Readonly<Record<string, string>> = {
   CERT_HAS_EXPIRED: 'it has expired',
   CERT_NOT_YET_VALID: 'it is not valid yet, or the clock is wrong',
-  DEPTH_ZERO_SELF_SIGNED_CERT: 'it is self-signed, and not trusted here',
+  DEPTH_ZERO_SELF_SIGNED_CERT: 'it is self-signed and not trusted',
   SELF_SIGNED_CERT_IN_CHAIN: OTHER_AUTHORITY,
   UNABLE_TO_GET_ISSUER_CERT: OTHER_AUTHORITY,
   UNABLE_TO_GET_ISSUER_CERT_LOCALLY: OTHER_AUTHORITY,
   UNABLE_TO_VERIFY_LEAF_SIGNATURE: OTHER_AUTHORITY,
   CERT_SIGNATURE_FAILURE: OTHER_AUTHORITY,
-  INVALID_PURPOSE: 'it is not meant for this side of a connection',
+  INVALID_PURPOSE: 'it is not valid for this side of the connection',
   CERT_REVOKED: 'it was revoked',
-  UNABLE_TO_GET_CRL: 'there is no list of the certificates that its authority has revoked',
-  CRL_HAS_EXPIRED: 'the list of revoked certificates has expired',
-  CRL_NOT_YET_VALID: 'the list of revoked certificates is not valid yet, or the clock is wrong',
-  CRL_SIGNATURE_FAILURE: 'the list of revoked certificates was not signed by its authority',
+  UNABLE_TO_GET_CRL: 'there is no revocation list for its authority',
+  CRL_HAS_EXPIRED: 'the revocation list has expired',
+  CRL_NOT_YET_VALID: 'the revocation list is not valid yet, or the clock is wrong',
+  CRL_SIGNATURE_FAILURE: 'the revocation list was not signed by its authority',
 }
 
 /** Says why a certificate is refused; undefined if the code is not about a certificate. @param code OpenSSL's */

@@ -106,7 +106,7 @@ export class Credentials implements DialTls {
       expiryWarning(`the certificate in ${flags}-cert`, expiresAt, EXPIRES_SOON_MS),
       ...lists.map((list) => {
         const lastMs = Math.min(EXPIRES_SOON_MS, (list.expiresAt - list.madeAt) * LAST_PART)
-        const what = `the list in ${flags}-crl, without which all certificates are refused,`
+        const what = `the revocation list in ${flags}-crl, without which all certificates are rejected,`
         return expiryWarning(what, list.expiresAt, lastMs)
       }),
     ]
@@ -160,21 +160,21 @@ export class Credentials implements DialTls {
     try {
       const loaded = await load(this.#files)
       if (hasEnded(loaded) && !hasEnded(this.#loaded))
-        throw new ConfigurationError('they have expired, and the old ones have not')
+        throw new ConfigurationError('the new files have expired, but the old ones have not')
       this.#loaded = loaded
     } catch (error) {
       if (!(error instanceof ConfigurationError)) throw error
       logger.warn(
         { reason: error.message },
-        `the new files of ${flags}-cert are wrong; the old ones stay in use`,
+        `the new files for ${flags}-cert are invalid; keeping the old ones`,
       )
       return
     }
     this.#warnedAt = -Infinity
     const words =
       cert === this.options.cert
-        ? `the new files beside ${flags}-cert are in use`
-        : `the new certificate in ${flags}-cert is in use`
+        ? `reloaded the files that accompany ${flags}-cert`
+        : `loaded the new certificate in ${flags}-cert`
     logger.info({ expires: new Date(this.expiresAt) }, words)
     this.renewed()
     for (const socket of this.#open) this.#closeIfRevoked(socket)
@@ -209,7 +209,7 @@ async function load({ flags, uses = ['server'], ...files }: CertificateFiles): P
     try {
       return textOf(await readFile(path))
     } catch (error) {
-      throw new ConfigurationError(`${flag} cannot be read: ${(error as Error).message}`, { cause: error })
+      throw new ConfigurationError(`cannot read ${flag}: ${(error as Error).message}`, { cause: error })
     }
   }
   const cert = await read(files.cert, `${flags}-cert`)
@@ -227,17 +227,16 @@ async function load({ flags, uses = ['server'], ...files }: CertificateFiles): P
   checkUses(own, uses, `${flags}-cert ${files.cert}`)
   if (!own.checkPrivateKey(createPrivateKey(privateKey))) {
     throw new ConfigurationError(
-      `${flags}-key ${files.key} is not the key of the certificate in ${flags}-cert ${files.cert}`,
+      `${flags}-key ${files.key} does not match the certificate in ${flags}-cert ${files.cert}`,
     )
   }
-  const lists = parsed(`${flags}-crl ${files.crl}`, 'a list of revoked certificates', () =>
+  const lists = parsed(`${flags}-crl ${files.crl}`, 'a revocation list', () =>
     crl === undefined ? [] : RevocationList.allIn(crl),
   )
   const unlisted = authorities.find((authority) => !lists.some((list) => list.isOf(authority)))
   if (crl !== undefined && unlisted !== undefined) {
     throw new ConfigurationError(
-      `${flags}-crl ${files.crl} has no list of the authority ${unlisted.subject}, which is in ${flags}-ca: add it, or ` +
-        'all certificates of this authority would be refused',
+      `${flags}-crl ${files.crl} has no revocation list for the authority ${unlisted.subject}, which is in ${flags}-ca: add one, or ` + 'all certificates from this authority would be rejected',
     )
   }
   const options = {
@@ -247,7 +246,7 @@ async function load({ flags, uses = ['server'], ...files }: CertificateFiles): P
     ca: ca === undefined ? undefined : authorities.map(String),
     ...(crl !== undefined && { crl: lists.map(({ pem }) => pem) }),
   }
-  const context = parsed(`${flags}-cert ${files.cert}`, 'usable', () => createSecureContext(options))
+  const context = parsed(`${flags}-cert ${files.cert}`, 'a usable certificate', () => createSecureContext(options))
   return { options, context, expiresAt: expiryOf(own, authorities), lists }
 }
 
@@ -255,7 +254,7 @@ function parsed<T>(file: string, what: string, parse: () => T): T {
   try {
     return parse()
   } catch (error) {
-    throw new ConfigurationError(`${file} is not ${what} in PEM form: ${(error as Error).message}`, {
+    throw new ConfigurationError(`${file} is not ${what} in PEM format: ${(error as Error).message}`, {
       cause: error,
     })
   }
@@ -268,8 +267,7 @@ function checkUses(own: X509Certificate, uses: readonly (keyof typeof USES)[], f
   const lacking = uses.find((use) => meant?.includes(USES[use]) === false)
   if (lacking === undefined) return
   throw new ConfigurationError(
-    `${file} is not meant for ${lacking}s (its extended key usage says so), so the other side would refuse it: ` +
-      'give the certificate that was made for this node',
+    `${file} is not valid for ${lacking}s according to its extended key usage, so peers would reject it: ` + 'use the certificate that was issued for this node',
   )
 }
 
@@ -290,7 +288,7 @@ function expiryWarning(what: string, expiresAt: number, soonMs: number): string 
   const leftMs = expiresAt - Date.now()
   if (leftMs > soonMs) return undefined
   const day = new Date(expiresAt).toISOString().slice(0, 10)
-  if (leftMs <= 0) return `${what} has expired on ${day}: renew it`
+  if (leftMs <= 0) return `${what} expired on ${day}: renew it`
   const days = Math.floor(leftMs / DAY_MS)
   return `${what} expires on ${day}, in ${days} ${days === 1 ? 'day' : 'days'}: renew it`
 }

@@ -50,7 +50,7 @@ function statusOf(error: NodeJS.ErrnoException, name: string): StreamStatus {
   const mistake = mistakeOf(error, name)
   if (mistake !== undefined) return { code: status.INVALID_ARGUMENT, details: mistake, unprocessed: true }
   if (error.code === 'ERR_SSL_TLSV1_ALERT_NO_APPLICATION_PROTOCOL')
-    return { code: status.UNIMPLEMENTED, details: 'the server or proxy there has no HTTP/2: turn it on' }
+    return { code: status.UNIMPLEMENTED, details: 'the server or proxy does not support HTTP/2: enable it' }
   const details =
     error.code === 'ECONNRESET'
       ? 'the connection was closed during the TLS handshake; perhaps this port has no TLS'
@@ -61,10 +61,10 @@ function statusOf(error: NodeJS.ErrnoException, name: string): StreamStatus {
 function mistakeOf(error: NodeJS.ErrnoException, name: string): string | undefined {
   const { code } = error
   const reason = reasonOf(code)
-  if (reason !== undefined) return `the server's certificate is refused: ${reason} (${code})`
+  if (reason !== undefined) return `the server certificate was rejected: ${reason} (${code})`
   if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') {
     const { reason: found } = error as { reason?: string }
-    return `the server's certificate is for another name than ${name}: ${found}`
+    return `the server certificate is not valid for ${name}: ${found}`
   }
   // An answer without TLS is taken for a record of an unknown version.
   if (code === 'ERR_SSL_WRONG_VERSION_NUMBER' || code === 'ERR_SSL_PACKET_LENGTH_TOO_LONG') {

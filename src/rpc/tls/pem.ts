@@ -13,10 +13,10 @@ export function textOf(bytes: Uint8Array): string {
 export function blocksIn(pem: string, label: string): readonly string[] {
   const [begin, end] = [`-----BEGIN ${label}-----`, `-----END ${label}-----`]
   const [, ...parts] = pem.split(begin)
-  if (parts.length === 0) throw new Error(`it has no line ${begin}, so it is not in PEM form`)
+  if (parts.length === 0) throw new Error(`it has no ${begin} line, so it is not in PEM format`)
   return parts.map((part, index) => {
     const [content = ''] = part.split('-----', 1)
-    if (!part.startsWith(end, content.length)) throw new Error(`${nth(index, parts)} has no line ${end}`)
+    if (!part.startsWith(end, content.length)) throw new Error(`${nth(index, parts)} has no ${end} line`)
     const lines = content.replaceAll(/\s/g, '').match(/.{1,64}/g) ?? []
     return [begin, ...lines, end, ''].join('\n')
   })

@@ -19,7 +19,7 @@ export class RevocationList {
     const [, ...signed] = fieldsOf(Buffer.from(pem.replaceAll(/-----.*?-----/g, ''), 'base64'), INTEGER)
     const [issuer, madeAt, next, ...rest] = signed
     if (issuer?.tag !== SEQUENCE || madeAt === undefined)
-      throw new Error('it is no list of revoked certificates')
+      throw new Error('it is not a revocation list')
     const hasEnd = next?.tag === UTC_TIME || next?.tag === GENERALIZED_TIME
     const entries = hasEnd ? rest[0] : next
     this.#issuer = issuer.whole
@@ -86,7 +86,7 @@ function valuesIn(der: Buffer): readonly Value[] {
       start += size
     }
     const end = start + length
-    if (end > der.length) throw new Error('it ends too early')
+    if (end > der.length) throw new Error('it is truncated')
     values.push({ tag: der[at]!, content: der.subarray(start, end), whole: der.subarray(at, end) })
     at = end
   }
@@ -98,6 +98,6 @@ function timeOf({ tag, content }: Value): number {
   const text = content.toString('latin1')
   const full = tag === UTC_TIME ? `${Number(text.slice(0, 2)) < 50 ? 20 : 19}${text}` : text
   const time = Date.parse(full.replace(/^(....)(..)(..)(..)(..)(..)Z$/, '$1-$2-$3T$4:$5:$6Z'))
-  if (Number.isNaN(time)) throw new Error('it has no valid time')
+  if (Number.isNaN(time)) throw new Error('it contains an invalid time')
   return time
 }

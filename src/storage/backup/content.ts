@@ -120,7 +120,7 @@ export async function readBackup(
     await builder.finish()
     const counted = tallyOf(builder)
     if (!sameTally(counted, tally!))
-      throw damagedBackup(name, 'the numbers at its end do not match its contents')
+      throw damagedBackup(name, 'the counts in its trailer do not match its contents')
     return { head, meta, tally: counted }
   } catch (error) {
     if (error instanceof SnapshotError) throw damagedBackup(name, error.message, error)
@@ -138,7 +138,7 @@ function metaOf(head: BackupFileHead, name: string, format: number | undefined):
   const meta = decoded(head, name, format)
   const { revision, position } = meta
   if (head.revision !== revision || head.index !== position.index || head.term !== position.term) {
-    throw damagedBackup(name, 'its head contradicts itself')
+    throw damagedBackup(name, 'its header is inconsistent')
   }
   return meta
 }
@@ -147,7 +147,7 @@ function decoded(head: BackupFileHead, name: string, format: number | undefined)
   try {
     return decodeSnapshotMeta(Buffer.from(head.meta, 'base64'), format)
   } catch (error) {
-    if (error instanceof DamagedDataError) throw damagedBackup(name, 'its head is damaged', error)
+    if (error instanceof DamagedDataError) throw damagedBackup(name, 'its header is damaged', error)
     throw error
   }
 }
@@ -191,7 +191,7 @@ export class RowsWithPacks implements RowChecker {
 
   finish(): readonly StateChange[] {
     if (!this.#hasher.matches(this.#meta))
-      throw new SnapshotError('The keys and sessions do not have the hash that was announced')
+      throw new SnapshotError('The keys and sessions do not match the expected hash')
     return [[META_KEY, this.#encodedMeta]]
   }
 }

@@ -104,20 +104,20 @@ export async function* partsOf(source: AsyncIterable<Uint8Array>, name: string):
   let expected: 'head' | 'more' = 'head'
   for (;;) {
     const start = await bytes.take(PART_HEAD)
-    if (start === undefined) throw damagedBackup(name, 'it ends too early')
+    if (start === undefined) throw damagedBackup(name, 'it is truncated')
     const length = start.readUInt32BE(1)
     const content = length <= LONGEST_PART ? await bytes.take(length) : undefined
-    if (content === undefined) throw damagedBackup(name, 'it ends within a part')
+    if (content === undefined) throw damagedBackup(name, 'one of its parts is truncated')
     if (start[0] === PartType.Trailer && expected === 'more') {
       yield { type: 'trailer', tally: tallyOfTrailer(content, hash.digest('hex'), name) }
-      if ((await bytes.take(1)) !== undefined) throw damagedBackup(name, 'it goes on after its end')
+      if ((await bytes.take(1)) !== undefined) throw damagedBackup(name, 'it has extra data after its trailer')
       return
     }
     hash.update(start).update(content)
     if (start[0] === PartType.Head && expected === 'head')
       yield { type: 'head', head: headOf(content, name), format }
     else if (start[0] === PartType.Chunk && expected === 'more') yield { type: 'chunk', chunk: content }
-    else throw damagedBackup(name, 'its parts are not those of a backup')
+    else throw damagedBackup(name, 'it has an unexpected part')
     expected = 'more'
   }
 }
@@ -125,7 +125,7 @@ export async function* partsOf(source: AsyncIterable<Uint8Array>, name: string):
 /** Makes the error for a damaged backup. */
 export function damagedBackup(name: string, what: string, cause?: unknown): DamagedDataError {
   return new DamagedDataError(
-    `${name} is not an intact backup: ${what}. Nothing of it was restored; use another backup.`,
+    `${name} is not an intact backup: ${what}. Nothing was restored; use another backup.`,
     { cause },
   )
 }
@@ -133,7 +133,7 @@ export function damagedBackup(name: string, what: string, cause?: unknown): Dama
 async function firstLine(bytes: ByteQueue, name: string): Promise<{ line: Uint8Array; format: number }> {
   const start = await bytes.peek(FIRST_LINE_BYTES)
   const match = FIRST_LINE.exec(start.toString('latin1'))
-  if (match === null) throw damagedBackup(name, 'it does not begin as a backup does')
+  if (match === null) throw damagedBackup(name, 'it does not start with a backup header')
   const format = Number(match[1])
   if (format !== FORMAT && format !== BACKUP_WITH_PACKS) {
     throw new WrongDirectoryError(
@@ -146,7 +146,7 @@ async function firstLine(bytes: ByteQueue, name: string): Promise<{ line: Uint8A
 
 function headOf(content: Uint8Array, name: string): BackupFileHead {
   const head = decodeChecked(content)
-  if (typeof head !== 'object' || head === null) throw damagedBackup(name, 'its head is damaged')
+  if (typeof head !== 'object' || head === null) throw damagedBackup(name, 'its header is damaged')
   return head as BackupFileHead
 }
 
@@ -154,7 +154,7 @@ function tallyOfTrailer(content: Uint8Array, sha256: string, name: string): Back
   const trailer = decodeChecked(content)
   if (typeof trailer !== 'object' || trailer === null) throw damagedBackup(name, 'its trailer is damaged')
   const { sha256: expected, ...tally } = trailer as Trailer
-  if (sha256 !== expected) throw damagedBackup(name, 'its SHA-256 is wrong')
+  if (sha256 !== expected) throw damagedBackup(name, 'its SHA-256 does not match')
   return tally
 }
 

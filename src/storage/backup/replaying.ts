@@ -50,8 +50,7 @@ export async function replayChanges(
         apply(machine, { type: 'promote', firstRevision, force: false })
       } else if (record.revision < revision) {
         throw new CompactedError(
-          `Revision ${revision} never reached this cluster before it was promoted. ` +
-            `The nearest moments are --revision ${record.revision} and --revision ${firstRevision}.`,
+          `Revision ${revision} never reached this cluster before it was promoted. ` + `The nearest restore points are --revision ${record.revision} and --revision ${firstRevision}.`,
         )
       }
     }
@@ -60,7 +59,7 @@ export async function replayChanges(
   }
   // A standby that follows a prefix does not have every revision.
   if (machine.revision !== revision && machine.mirroring.following === undefined)
-    throw new DamagedDataError(`The changes lead to revision ${machine.revision} instead of ${revision}.`)
+    throw new DamagedDataError(`The changes end at revision ${machine.revision} instead of ${revision}.`)
   await checkpoint(store, machine)
   // Nodes that are restored one by one must begin at the same entry, however their changes were batched.
   await store.write([[META_KEY, encodeMeta({ ...decodeMeta(store.get(META_KEY)!), applied })]])
@@ -77,7 +76,7 @@ function eventFilter({ featureLevel, mirroring }: KvStateMachine): (record: Revi
     if (sequence === undefined) return !isEvent || (featureLevel < Level.Identity && count === 0)
     if (sequence > count + Number(isEvent)) {
       throw new DamagedDataError(
-        `A change of users or leases is missing at or before revision ${revision}. Choose an earlier moment, or one from a later base on.`,
+        `A change to users or leases is missing at or before revision ${revision}. ` + 'Choose an earlier restore point, or one at or after a later base backup.',
       )
     }
     if (isEvent && sequence <= count) return false
@@ -102,5 +101,5 @@ function apply(machine: KvStateMachine, change: MirroringChange): void {
   const [entry] = sealEntries(machine.applied, machine.applied.term, [{ kind: EntryKind.Mirroring, data }])
   const result = machine.apply(entry!)
   if ('code' in result)
-    throw new DamagedDataError(`The changes after revision ${machine.revision} do not fit: ${result.message}`)
+    throw new DamagedDataError(`The changes after revision ${machine.revision} cannot be applied: ${result.message}`)
 }

@@ -220,8 +220,7 @@ async function emptyDisk(disk: Disk): Promise<Disk> {
   const found = (await disk.list()).find(countsAsData)
   if (found === undefined) return disk
   throw new WrongDirectoryError(
-    `${disk.path} is not empty (it has ${found}). A backup can only be restored into a new or empty directory: ` +
-      'choose another one, or move its contents away.',
+    `${disk.path} is not empty (it contains ${found}). A backup can only be restored into a new or empty ` + 'directory: choose another one, or move its contents elsewhere.',
   )
 }
 
@@ -229,8 +228,7 @@ async function emptyDisk(disk: Disk): Promise<Disk> {
 function assertOtherCluster(head: BackupFileHead, clusterName: string, members: readonly NodeId[]): void {
   if (Buffer.from(clusterIdOf(clusterName, members)).toString('hex') !== head.clusterId) return
   throw new ConfigurationError(
-    `The restored cluster would have the same name and members as the one that was backed up ("${clusterName}"), ` +
-      'so their nodes could mix. Give it another name with --cluster-name.',
+    `The restored cluster would have the same name and members as the original ("${clusterName}"), ` + 'so their nodes could connect to each other. Choose a different name with --cluster-name.',
   )
 }
 
@@ -238,8 +236,7 @@ function assertOtherCluster(head: BackupFileHead, clusterName: string, members: 
 function assertPossible(firstRevision: number, revision: number): void {
   if (firstRevision > revision && firstRevision <= MAX_FIRST_REVISION) return
   throw new ConfigurationError(
-    `The restored cluster cannot begin at revision ${firstRevision}: the backup is at revision ${revision}, and the highest ` +
-      `that is possible is ${MAX_FIRST_REVISION}. Give another --first-revision.`,
+    `The restored cluster cannot start at revision ${firstRevision}: the backup is at revision ${revision}, ` + `and the maximum is ${MAX_FIRST_REVISION}. Choose a different --first-revision.`,
   )
 }
 

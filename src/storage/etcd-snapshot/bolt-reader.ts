@@ -48,7 +48,7 @@ export class BoltReader {
     this.#fd = fd
     const first = this.#read(0, META_BYTES)
     if (first.readUInt32BE(MetaField.Magic) === BOLT_MAGIC)
-      throw new MalformedError('it comes from a big-endian machine')
+      throw new MalformedError('it was written on a big-endian machine')
     this.#pageSize = first.readUInt32LE(MetaField.PageSize)
     const transaction = (page: Buffer): bigint => page.readBigUInt64LE(MetaField.Transaction)
     const [meta] = [first, this.#read(this.#pageSize, META_BYTES)]
@@ -59,10 +59,10 @@ export class BoltReader {
       throw new MalformedError('it has no valid meta page')
     this.#pages = pageId(meta, MetaField.Pages)
     if (this.#pages * this.#pageSize > size)
-      throw new MalformedError('some of its pages are missing, so it was cut off')
+      throw new MalformedError('it is truncated (some pages are missing)')
     for (const { key, value, isBucket } of this.#tree(this.#page(pageId(meta, MetaField.Root)))) {
       if (!isBucket || value.length < BUCKET_HEADER)
-        throw new MalformedError('its list of buckets is damaged')
+        throw new MalformedError('its bucket list is damaged')
       this.#buckets.set(key.toString(), value)
     }
   }
@@ -92,7 +92,7 @@ export class BoltReader {
         const keyAt = at + leaf.readUInt32LE(at + 4)
         const valueAt = keyAt + leaf.readUInt32LE(at + 8)
         const end = valueAt + leaf.readUInt32LE(at + 12)
-        if (end > leaf.length) throw new MalformedError('an entry is longer than its page')
+        if (end > leaf.length) throw new MalformedError('an entry extends past the end of its page')
         const key = leaf.subarray(keyAt, valueAt)
         if (previous !== undefined && previous.compare(key) >= 0)
           throw new MalformedError('its entries are out of order')
@@ -129,7 +129,7 @@ export class BoltReader {
     const bytes = Buffer.allocUnsafe(length)
     for (let filled = 0; filled < length;) {
       const count = readSync(this.#fd, bytes, filled, length - filled, position + filled)
-      if (count === 0) throw new MalformedError('it ends too early')
+      if (count === 0) throw new MalformedError('it is truncated')
       filled += count
     }
     return bytes

@@ -112,15 +112,14 @@ export async function importRights(
   const root = users.find(({ name }) => name === ROOT)
   if (rootPassword === undefined && authEnabled && root?.options?.noPassword !== true)
     throw refused(
-      "has access control switched on, and etcd's passwords cannot be carried over: give root one with --root-password",
+      "has access control enabled, and etcd's passwords cannot be imported: " + 'set one for root with --root-password',
     )
   if (rootPassword !== undefined && root === undefined)
-    throw refused('has no user root: leave out --root-password')
+    throw refused('has no root user: omit --root-password')
   const odd = [...users, ...roles].find(({ name }) => !NAME.test(name))
   if (odd !== undefined)
     throw refused(
-      `has a user or role ${JSON.stringify(odd.name).replace(/\p{C}/gu, '?')}. Names have up to 128 characters, none of them invisible, ` +
-        'and no space in front: replace it in etcd, and save another snapshot',
+      `has a user or role ${JSON.stringify(odd.name).replace(/\p{C}/gu, '?')} with an invalid name. ` + 'Names can have up to 128 characters, with no invisible characters or leading space: ' + 'replace it in etcd, then save a new snapshot',
     )
   // A random salt would differ from member to member.
   const password = rootPassword === undefined ? NO_BYTES : await hashPassword(rootPassword, sha256)
@@ -134,7 +133,7 @@ export async function importRights(
   })
   if (rights.encoded.length > MAX_RIGHTS_BYTES)
     throw refused(
-      `has more than ${MAX_RIGHTS_BYTES} bytes of users and roles: delete some in etcd, and save another snapshot`,
+      `has more than ${MAX_RIGHTS_BYTES} bytes of users and roles: ` + 'delete some in etcd, then save a new snapshot',
     )
   return rights
 }

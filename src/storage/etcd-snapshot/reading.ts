@@ -77,15 +77,15 @@ export async function readEtcdSnapshot(
     const { size } = await file.stat()
     const hasChecksum = size % SECTOR === HASH_BYTES
     if (!hasChecksum && size % SECTOR !== 0)
-      throw new MalformedError('it ends with neither a SHA-256 nor a whole page, so it was cut off')
+      throw new MalformedError('it is truncated (it ends with neither a SHA-256 nor a complete page)')
     const end = hasChecksum ? size - HASH_BYTES : size
     // Each of the two passes counts as half of the file.
     const sha256 = await hashOf(file, end, (bytes) => report(bytes / 2))
     const { buffer: stated } = await file.read(Buffer.alloc(HASH_BYTES), 0, HASH_BYTES, end)
-    if (hasChecksum && !sha256.equals(stated)) throw new MalformedError('its SHA-256 is wrong')
+    if (hasChecksum && !sha256.equals(stated)) throw new MalformedError('its SHA-256 does not match')
     const bolt = new BoltReader(file.fd, end)
     if (!bolt.has('key') || !bolt.has('meta'))
-      throw new MalformedError('it is the database of another program')
+      throw new MalformedError('the database belongs to another program')
     // etcd finishes an interrupted compaction when it starts.
     const compactedRevision = Math.max(
       numberIn(bolt.get('meta', 'scheduledCompactRev')),
@@ -113,7 +113,7 @@ export async function readEtcdSnapshot(
   } catch (error) {
     if (!(error instanceof MalformedError || error instanceof WireError)) throw error
     throw new DamagedDataError(
-      `${name} is not a usable snapshot of etcd: ${error.message}. Nothing was restored; make another with \`etcdctl snapshot save\`.`,
+      `${name} is not a usable etcd snapshot: ${error.message}. ` + 'Nothing was restored; create a new one with `etcdctl snapshot save`.',
       { cause: error },
     )
   }
@@ -124,7 +124,7 @@ async function hashOf(file: FileHandle, end: number, report: Report): Promise<Bu
   const piece = Buffer.allocUnsafe(TURN_BYTES)
   for (let at = 0; at < end;) {
     const { bytesRead } = await file.read(piece, 0, Math.min(piece.length, end - at), at)
-    if (bytesRead === 0) throw new MalformedError('it ends too early')
+    if (bytesRead === 0) throw new MalformedError('it is truncated')
     hash.update(piece.subarray(0, bytesRead))
     report((at += bytesRead))
   }
@@ -149,7 +149,7 @@ async function checkedHistory(bolt: BoltReader, compactedRevision: number, repor
     if (next > compactedRevision) {
       if (changed.has(key))
         throw new MalformedError(
-          `revision ${next} changes a key twice, so run \`etcdctl compact ${next}\` first`,
+          `revision ${next} changes a key twice (run \`etcdctl compact ${next}\` first)`,
         )
       changed.add(key)
     }
@@ -174,7 +174,7 @@ function changeOf(entry: BoltEntry): EtcdChange | undefined {
   const { key, value, createRevision, modRevision, version, lease } = storedKey.decode(entry.value)
   const fits = modRevision === revision && createRevision > 0 && createRevision <= revision && version > 0
   if (key.length === 0 || revision === 0 || !(isDeletion || fits))
-    throw new MalformedError(`a change of revision ${revision} is invalid`)
+    throw new MalformedError(`a change at revision ${revision} is invalid`)
   return isDeletion
     ? { key, value: undefined, revision, createRevision: 0, version: 0, lease: 0n }
     : { key, value, revision, createRevision, version, lease }
@@ -183,7 +183,7 @@ function changeOf(entry: BoltEntry): EtcdChange | undefined {
 function leaseOf({ key, value }: BoltEntry): StoredLease {
   if (key.length === 8 && key.readBigInt64BE() < 0n)
     throw new MalformedError(
-      `lease ${key.readBigInt64BE()} has a negative ID, so revoke it and compact etcd first`,
+      `lease ${key.readBigInt64BE()} has a negative ID (revoke it and compact etcd first)`,
     )
   const lease = storedLease.decode(value)
   if (

@@ -65,7 +65,7 @@ export class Scratch implements AsyncDisposable {
       read: (position, length) =>
         use(async (file) => {
           const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(length), 0, length, position)
-          if (bytesRead < length) throw new Error('it has lost its end')
+          if (bytesRead < length) throw new Error('unexpected end of file')
           return buffer
         }),
       close: async () => (await handle)?.close(),
@@ -94,7 +94,7 @@ export class Scratch implements AsyncDisposable {
     const { freeBytes } = await this.#space.space()
     if (freeBytes - bytes < reserveBytes)
       throw new DiskFullError(
-        `${directory} has too little free space for the temporary files of the snapshot`,
+        `${directory} does not have enough free space for the snapshot's temporary files`,
       )
   }
 }

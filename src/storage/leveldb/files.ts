@@ -8,7 +8,7 @@ export type Pace = (bytes: number) => Promise<void> | void
 
 /** A file of the database is missing, or not as LevelDB wrote it. The message contains its path. */
 export class FileDamage extends Error {
-  override readonly name = 'FileDamage'
+  override readonly name = 'CorruptFileError'
 }
 
 /** The files that make up the database at one moment. */
@@ -41,7 +41,7 @@ export async function readLiveFiles(directory: string, pace: Pace): Promise<Live
     .sort((a, b) => a - b)
   if (logNumber > 0 && writeAhead[0] !== logNumber) {
     throw new FileDamage(
-      `${writeAheadPath(directory, logNumber)} is missing: ${manifest} names it as the write-ahead file in use`,
+      `${writeAheadPath(directory, logNumber)} is missing: ${manifest} lists it as the current write-ahead file`,
     )
   }
   return { manifest, tables, writeAhead, lastSequence }
@@ -95,7 +95,7 @@ export async function withFile<T>(
 export async function readFully(file: FileHandle, bytes: Buffer, offset: number): Promise<void> {
   for (let done = 0; done < bytes.length;) {
     const { bytesRead } = await file.read(bytes, done, bytes.length - done, offset + done)
-    if (bytesRead === 0) throw new FormatError(`it ends at byte ${offset + done}`)
+    if (bytesRead === 0) throw new FormatError(`unexpected end of file at byte ${offset + done}`)
     done += bytesRead
   }
 }
@@ -181,7 +181,7 @@ export function replayManifest(edits: readonly Buffer[]): Manifest {
       const tag = cursor.uint()
       if (tag === Tag.Comparator) {
         const name = cursor.bytes().toString('latin1')
-        if (name !== COMPARATOR) throw new FormatError(`its keys are ordered by ${name}`)
+        if (name !== COMPARATOR) throw new FormatError(`it uses the unsupported comparator ${name}`)
       } else if (tag === Tag.LogNumber) logNumber = cursor.uint()
       else if (tag === Tag.PreviousLogNumber) cursor.uint()
       else if (tag === Tag.NextFileNumber) nextFile = cursor.uint()
@@ -200,7 +200,7 @@ export function replayManifest(edits: readonly Buffer[]): Manifest {
           smallest: cursor.bytes(),
           largest: cursor.bytes(),
         })
-      } else throw new FormatError(`it has an edit with the unknown tag ${tag}`)
+      } else throw new FormatError(`it has an edit with unknown tag ${tag}`)
     }
     for (const number of gone) tables.delete(number)
     for (const table of added) tables.set(table.number, table)

@@ -22,22 +22,22 @@ export class Cursor {
     let value = 0
     for (let scale = 1; scale < 2 ** 56; scale *= 128) {
       const byte = this.#bytes[this.#position++]
-      if (byte === undefined) throw new FormatError('a number is cut off')
+      if (byte === undefined) throw new FormatError('a varint is truncated')
       value += (byte & 0x7f) * scale
       if (byte < 0x80) {
         if (!Number.isSafeInteger(value)) break
         // LevelDB always uses the shortest encoding of a number.
-        if (byte === 0 && scale > 1) throw new FormatError('a number is longer than necessary')
+        if (byte === 0 && scale > 1) throw new FormatError('a varint is longer than necessary')
         return value
       }
     }
-    throw new FormatError('a number is too large')
+    throw new FormatError('a varint is too large')
   }
 
   /** The next `length` bytes, as a view. */
   take(length: number): Buffer {
     const end = this.#position + length
-    if (end > this.#bytes.length) throw new FormatError('a string is cut off')
+    if (end > this.#bytes.length) throw new FormatError('a string is truncated')
     const taken = this.#bytes.subarray(this.#position, end)
     this.#position = end
     return taken

@@ -62,7 +62,7 @@ export class RecordLogReader {
 
   /** Call this after the last block. */
   finish(): RecordLog {
-    if (this.#parts !== undefined) this.#flawAt(this.#recordOffset, 'a record has no end')
+    if (this.#parts !== undefined) this.#flawAt(this.#recordOffset, 'a record is missing its last fragment')
     return { records: this.#records, torn: this.#flaw, damage: this.#damage }
   }
 
@@ -74,23 +74,23 @@ export class RecordLogReader {
     const start = position + HEADER_SIZE
     const end = start + length
     if (type === Fragment.Zero && length === 0) return this.#flawAt(at, 'zeros where a record should be')
-    if (end > bytes.length) return this.#flawAt(at, 'a record is cut off')
+    if (end > bytes.length) return this.#flawAt(at, 'a record is truncated')
     if (maskedCrc32c(bytes, position + 6, end) !== bytes.readUInt32LE(position)) {
-      return this.#flawAt(at, 'the checksum of a record is wrong')
+      return this.#flawAt(at, 'a record has a checksum mismatch')
     }
     if (type === Fragment.Full || type === Fragment.First) {
-      if (this.#parts !== undefined) this.#flawAt(this.#recordOffset, 'a record has no end')
+      if (this.#parts !== undefined) this.#flawAt(this.#recordOffset, 'a record is missing its last fragment')
       if (this.#flaw !== undefined) this.#damage ??= this.#flaw
       this.#parts = []
       this.#partBytes = 0
       this.#recordOffset = at
     } else if (type !== Fragment.Middle && type !== Fragment.Last) {
-      this.#damage ??= { offset: at, what: `a record of the unknown type ${type}` }
+      this.#damage ??= { offset: at, what: `a record has unknown type ${type}` }
       return end - position
     }
     if (this.#parts === undefined) {
       // After a flaw, this is the rest of a record in the unfinished end. Without one, its beginning is missing.
-      if (this.#flaw === undefined) this.#damage ??= { offset: at, what: 'a record has no beginning' }
+      if (this.#flaw === undefined) this.#damage ??= { offset: at, what: 'a record is missing its first fragment' }
     } else {
       this.#append(this.#parts, bytes.subarray(start, end))
       if (type === Fragment.Full || type === Fragment.Last) this.#complete(this.#parts)
@@ -114,7 +114,7 @@ export class RecordLogReader {
   #trailer(bytes: Buffer, position: number): void {
     if (position === bytes.length) return
     const isZero = bytes.subarray(position).every((byte) => byte === 0)
-    if (bytes.length < BLOCK_SIZE || !isZero) this.#flawAt(this.#offset + position, 'a record is cut off')
+    if (bytes.length < BLOCK_SIZE || !isZero) this.#flawAt(this.#offset + position, 'a record is truncated')
   }
 
   #flawAt(offset: number, what: string): undefined {

@@ -27,8 +27,8 @@ export type ReadPart = (offset: number, length: number) => Promise<Buffer>
  * blocks, and that the first and last key (with sequence numbers) match MANIFEST. Throws FormatError.
  */
 export async function verifyTable(read: ReadPart, size: number, entry: TableEntry): Promise<void> {
-  if (size !== entry.size) throw new FormatError(`it has ${size} bytes instead of ${entry.size}`)
-  if (size < FOOTER_SIZE) throw new FormatError('it is too short for a table')
+  if (size !== entry.size) throw new FormatError(`it is ${size} bytes long instead of ${entry.size}`)
+  if (size < FOOTER_SIZE) throw new FormatError('it is too short to be a table')
   const { metaindex, index } = footerOf(await read(size - FOOTER_SIZE, FOOTER_SIZE))
   assertEnd(index, size - FOOTER_SIZE, 'index')
   assertEnd(metaindex, index.offset, 'metaindex')
@@ -40,7 +40,7 @@ export async function verifyTable(read: ReadPart, size: number, entry: TableEntr
     end = endOf(block)
   }
   if (end !== metaindex.offset) throw new FormatError(`it has a gap at byte ${end}`)
-  if (blocks.length === 0) throw new FormatError('it holds nothing')
+  if (blocks.length === 0) throw new FormatError('it has no data blocks')
   for (const run of runsOf([...blocks, ...filters])) {
     const [first] = run
     const part = await read(first.offset, endOf(run[run.length - 1]!) - first.offset)
@@ -55,12 +55,12 @@ export async function verifyTable(read: ReadPart, size: number, entry: TableEntr
 
 function footerOf(footer: Buffer): { metaindex: Handle; index: Handle } {
   if (footer.readBigUInt64LE(FOOTER_SIZE - 8) !== MAGIC)
-    throw new FormatError('its end is not that of a table')
+    throw new FormatError('its footer is invalid')
   const cursor = new Cursor(footer.subarray(0, FOOTER_SIZE - 8))
   const metaindex = handleOf(cursor)
   const index = handleOf(cursor)
   while (!cursor.done) {
-    if (cursor.take(1)[0] !== 0) throw new FormatError('its end is not that of a table')
+    if (cursor.take(1)[0] !== 0) throw new FormatError('its footer is invalid')
   }
   return { metaindex, index }
 }
@@ -74,7 +74,7 @@ function endOf(block: Handle): number {
 }
 
 function assertEnd(block: Handle, end: number, name: string): void {
-  if (endOf(block) !== end) throw new FormatError(`its ${name} block is not where it should be`)
+  if (endOf(block) !== end) throw new FormatError(`its ${name} block is at the wrong offset`)
 }
 
 async function readBlock(read: ReadPart, block: Handle): Promise<Buffer> {
@@ -87,11 +87,11 @@ async function readBlock(read: ReadPart, block: Handle): Promise<Buffer> {
 function checkBlock(raw: Buffer, offset: number): void {
   const end = raw.length - 4
   if (maskedCrc32c(raw, 0, end) !== raw.readUInt32LE(end)) {
-    throw new FormatError(`the checksum of its block at byte ${offset} is wrong`)
+    throw new FormatError(`its block at byte ${offset} has a checksum mismatch`)
   }
   const type = raw[end - 1]
   if (type !== BlockType.Plain && type !== BlockType.Snappy) {
-    throw new FormatError(`its block at byte ${offset} has the unknown type ${type}`)
+    throw new FormatError(`its block at byte ${offset} has unknown type ${type}`)
   }
 }
 
@@ -161,23 +161,23 @@ export function expandSnappy(compressed: Buffer): Buffer {
   const cursor = new Cursor(compressed)
   const length = cursor.uint()
   if (length > compressed.length * LARGEST_RATIO)
-    throw new FormatError(`a block claims to have ${length} bytes`)
+    throw new FormatError(`a block has an implausible declared length of ${length} bytes`)
   const output = Buffer.allocUnsafe(length)
   let position = 0
   while (!cursor.done) {
     const tag = cursor.take(1)[0]!
     const element = elementOf(tag, cursor)
-    if (position + element.length > length) throw new FormatError('a block is longer than it says')
+    if (position + element.length > length) throw new FormatError('a block is longer than its declared length')
     if (element.offset === 0) output.set(cursor.take(element.length), position)
     else {
       const from = position - element.offset
-      if (from < 0) throw new FormatError('a block refers to bytes before its beginning')
+      if (from < 0) throw new FormatError('a block refers to bytes before its start')
       // Byte by byte, because a copy may overlap its own output.
       for (let i = 0; i < element.length; i++) output[position + i] = output[from + i]!
     }
     position += element.length
   }
-  if (position !== length) throw new FormatError('a block is shorter than it says')
+  if (position !== length) throw new FormatError('a block is shorter than its declared length')
   return output
 }
 

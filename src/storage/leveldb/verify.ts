@@ -120,7 +120,7 @@ class Check {
           const sequence = Number(record.readBigUInt64LE(0))
           if (next === undefined ? sequence > lastSequence + 1 : sequence !== next) {
             throw new FileDamage(
-              `${location}: it continues with change ${sequence}, but change ${next ?? lastSequence + 1} was expected`,
+              `${location}: expected sequence number ${next ?? lastSequence + 1}, but found ${sequence}`,
             )
           }
           next = sequence + record.readUInt32LE(8)

@@ -116,10 +116,10 @@ export class LevelLogStore implements LogStore {
     const state = readState(this.#database, this.#path)
     if (state === undefined) throw damaged(`The log in ${this.#path} has no state record`)
     if (this.#mark.newest === undefined) {
-      throw damaged(`The mark in ${this.#path} is missing, or broken in both slots`)
+      throw damaged(`The mark in ${this.#path} is missing, or corrupt in both slots`)
     }
     const wrong = contradiction(state, this.#mark.newest)
-    if (wrong !== undefined) throw damaged(`The log in ${this.#path} is not as new as its mark: ${wrong}`)
+    if (wrong !== undefined) throw damaged(`The log in ${this.#path} is behind its mark: ${wrong}`)
     this.#cutPoints = new CutPoints(options.cutStepBytes)
     const found = await scanLog(this.#database, this.#path, state, {
       ...options,
@@ -138,7 +138,7 @@ export class LevelLogStore implements LogStore {
 
   async append(writes: readonly Write[], held?: HeldChanges): Promise<void> {
     const state = this.#openState()
-    if (this.#appending) throw new BrokenInvariantError('One append at a time')
+    if (this.#appending) throw new BrokenInvariantError('Only one append may be in progress at a time')
     if (this.#failure !== undefined) throw this.#failure
     const { hardState, reset, entries } = mergeWrites(writes, state.boundary.index, state.lastIndex)
     const nothing = entries.length === 0 && hardState === undefined && reset === undefined
@@ -166,7 +166,7 @@ export class LevelLogStore implements LogStore {
     maxBytes: number,
   ): Promise<{ previous: LogPosition; entries: LogEntry[] }> {
     const { boundary, lastIndex } = this.#openState()
-    if (from < 1) throw new BrokenInvariantError(`Entry ${from} is wanted, but the log begins after 0`)
+    if (from < 1) throw new BrokenInvariantError(`Entry ${from} was requested, but log indexes start at 1`)
     const truncations = this.#truncations
     const last = Math.min(upTo, lastIndex)
     if (from <= last && from > boundary.index) {
@@ -314,7 +314,7 @@ export class LevelLogStore implements LogStore {
     const { boundary, keepSuffix, directory } = reset
     if (boundary.index <= state.boundary.index) {
       throw new BrokenInvariantError(
-        `The log begins after ${state.boundary.index} and cannot be reset to ${boundary.index}`,
+        `The log starts after entry ${state.boundary.index} and cannot be reset to ${boundary.index}`,
       )
     }
     this.#truncations++
@@ -393,7 +393,7 @@ export class LevelLogStore implements LogStore {
   }
 
   #openState(): LogState {
-    if (this.#state === undefined) throw new BrokenInvariantError('The log is used before it is open')
+    if (this.#state === undefined) throw new BrokenInvariantError('The log is not open')
     return this.#state
   }
 }
@@ -441,7 +441,7 @@ async function readHeld(database: Database, path: string, count: number): Promis
 function decoded(path: string, key: Uint8Array, value: Uint8Array): HeldRecord {
   const encoded = opened(value)
   if (encoded === undefined)
-    throw damaged(`The log in ${path}: the checksum of a record of held writes is wrong`)
+    throw damaged(`The log in ${path}: a record of held writes has a checksum mismatch`)
   const id = Buffer.from(key).readUIntBE(HELD_KEYS.gte.length, ID_BYTES)
   return { id, writes: decodeHeldWrites(encoded) }
 }

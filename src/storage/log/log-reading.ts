@@ -26,7 +26,7 @@ export async function readEntries(
 ): Promise<{ previous: LogPosition; entries: LogEntry[] }> {
   if (wanted.from <= boundary.index) {
     throw new BrokenInvariantError(
-      `Entry ${wanted.from} is wanted, but the log begins after ${boundary.index}`,
+      `Entry ${wanted.from} was requested, but the log starts after entry ${boundary.index}`,
     )
   }
   const reading = new Reading(path, wanted)
@@ -79,7 +79,7 @@ class Reading {
     } catch (error) {
       if (!(error instanceof WireError)) throw error
       throw damaged(
-        `The log in ${this.#path}: the record of entry ${index} is broken (${error.message})`,
+        `The log in ${this.#path}: the record for entry ${index} is corrupt (${error.message})`,
         error,
       )
     }

@@ -76,21 +76,20 @@ class Scan {
     const previous = this.last
     const index = indexOfKey(key)
     const wanted = previous.index + 1
-    if (Number.isNaN(index)) throw this.#damaged('it has a record whose key is no index')
+    if (Number.isNaN(index)) throw this.#damaged('it has a record whose key is not an index')
     if (index !== wanted) {
       throw this.#damaged(
         index > wanted
           ? `entries ${wanted} to ${index - 1} are missing`
-          : `a record begins with entry ${index}, where entry ${wanted} was expected`,
+          : `a record starts at entry ${index}, but entry ${wanted} was expected`,
       )
     }
     const entries = this.#decode(bytes, previous)
     const [first] = entries
-    if (first === undefined) throw this.#damaged(`the record of entry ${wanted} is empty`)
+    if (first === undefined) throw this.#damaged(`the record for entry ${wanted} is empty`)
     if (first.index !== wanted || first.term < previous.term) {
       throw this.#damaged(
-        `the record of entry ${wanted} begins with entry ${first.index} of term ${first.term}, ` +
-          `after term ${previous.term}`,
+        `the record for entry ${wanted} starts at entry ${first.index} of term ${first.term}, ` + `after term ${previous.term}`,
       )
     }
     this.#take(entries, previous.term)
@@ -103,21 +102,21 @@ class Scan {
     const last = this.last
     const { firstIndex, lastIndex, lastChecksum, boundary, membershipIndex } = this.#state
     if (last.index !== lastIndex) {
-      throw this.#damaged(`it ends with entry ${last.index}, but entry ${lastIndex} had been written`)
+      throw this.#damaged(`it ends at entry ${last.index}, but entry ${lastIndex} had been written`)
     }
     if (last.checksum !== lastChecksum) {
-      throw this.#damaged(`the checksum of its last entry ${lastIndex} is not the one that had been written`)
+      throw this.#damaged(`the checksum of its last entry (${lastIndex}) does not match the one that was written`)
     }
     if (firstIndex !== boundary.index + 1) {
       throw this.#damaged(
-        `its state record says that it begins with entry ${firstIndex}, after entry ${boundary.index}`,
+        `its state record says that it starts at entry ${firstIndex}, after entry ${boundary.index}`,
       )
     }
     const configurations = this.#configurations
     const newest = configurations[configurations.length - 1]?.index
     if (newest === undefined ? membershipIndex > boundary.index : newest !== membershipIndex) {
       throw this.#damaged(
-        `its newest configuration is entry ${newest}, but entry ${membershipIndex} had been written`,
+        `its latest configuration is entry ${newest}, but entry ${membershipIndex} had been written`,
       )
     }
     const { tail, tailPrevious } = this.#tail()
@@ -195,7 +194,7 @@ class Scan {
     if (error instanceof UnknownKindError)
       throw new WrongDirectoryError(`The log in ${this.#path} is not damaged, but ${error.message}`)
     if (!(error instanceof WireError)) throw error
-    return this.#damaged(`the record of entry ${first} is broken (${error.message})`, error)
+    return this.#damaged(`the record for entry ${first} is corrupt (${error.message})`, error)
   }
 
   #damaged(what: string, cause?: unknown): Error {

@@ -71,7 +71,7 @@ export class Mark {
   #encode(content: MarkContent): Uint8Array {
     const slot = this.#slot
     const vote = Buffer.from(content.votedFor ?? '', 'utf8')
-    if (vote.length > 255) throw new BrokenInvariantError('A node id has at most 255 bytes')
+    if (vote.length > 255) throw new BrokenInvariantError('A node id must be at most 255 bytes')
     const end = HEAD_SIZE + vote.length
     slot.writeBigUInt64LE(BigInt(content.batchNumber), 4)
     slot.writeBigUInt64LE(BigInt(content.currentTerm), 12)
@@ -85,18 +85,17 @@ export class Mark {
 /** Describes how the log contradicts the mark; undefined if it does not. The log may be ahead of the mark. */
 export function contradiction(log: MarkContent, mark: MarkContent): string | undefined {
   if (log.batchNumber < mark.batchNumber) {
-    return `the log ends with batch ${log.batchNumber}, but batch ${mark.batchNumber} had been written`
+    return `the log ends at batch ${log.batchNumber}, but batch ${mark.batchNumber} had been written`
   }
   if (log.currentTerm < mark.currentTerm) {
-    return `the log knows of term ${log.currentTerm}, but term ${mark.currentTerm} had been written`
+    return `the log is at term ${log.currentTerm}, but term ${mark.currentTerm} had been written`
   }
   if (log.currentTerm === mark.currentTerm && mark.votedFor !== undefined && log.votedFor !== mark.votedFor) {
     return `in term ${log.currentTerm} the log has ${voteOf(log.votedFor)}, but ${voteOf(mark.votedFor)} had been written`
   }
   if (log.batchNumber === mark.batchNumber && !sameHardState(log, mark)) {
     return (
-      `with batch ${log.batchNumber} the log has term ${log.currentTerm} and ${voteOf(log.votedFor)}, ` +
-      `but term ${mark.currentTerm} and ${voteOf(mark.votedFor)} had been written`
+      `at batch ${log.batchNumber} the log has term ${log.currentTerm} and ${voteOf(log.votedFor)}, ` + `but term ${mark.currentTerm} and ${voteOf(mark.votedFor)} had been written`
     )
   }
   return undefined

@@ -37,7 +37,7 @@ export function mergeWrites(writes: readonly Write[], boundary: number, last: nu
       const fits = position === 0 ? entry.index > boundary && entry.index <= end + 1 : entry.index === end + 1
       if (!fits) {
         throw new BrokenInvariantError(
-          `Entry ${entry.index} cannot be written to a log that holds ${boundary + 1} to ${end}`,
+          `Entry ${entry.index} cannot be written to a log with entries ${boundary + 1} to ${end}`,
         )
       }
       if (entry.index <= end && entries.length > 0) {

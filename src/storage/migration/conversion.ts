@@ -141,9 +141,9 @@ class Converter {
     await this.#rows.endRow()
     await this.#writeSessions()
     if (!this.#oldHash.matches(this.#meta))
-      throw damaged(META_KEY, 'some keys or sessions are missing or should not be there')
+      throw damaged(META_KEY, 'some keys or sessions are missing or unexpected')
     const { lastRow } = this.#rows
-    const hashes = { presentHash: this.#presentHash.value, sessionsHash: this.#sessionsHash.value }
+    const hashes = { keysHash: this.#presentHash.value, sessionsHash: this.#sessionsHash.value }
     const meta = { ...this.#meta, ...hashes, lastRow, rows: lastRow }
     await this.#rows.finish([META_KEY, encodeMeta(meta)])
   }
@@ -186,12 +186,12 @@ class Converter {
         if (revision <= this.#meta.compactedRevision) continue
         const record = await this.#sorted.take(revision, key)
         if (record === undefined)
-          throw damaged(storeKey, `the change of a key at revision ${revision} is missing`)
+          throw damaged(storeKey, `a change to a key at revision ${revision} is missing`)
         await this.#rows.add(record)
       }
       this.#progress(pack.length)
     }
-    if (!(await this.#sorted.end())) throw damaged(META_KEY, 'packs of history are missing')
+    if (!(await this.#sorted.end())) throw damaged(META_KEY, 'some history packs are missing')
   }
 
   async #writeSessions(): Promise<void> {

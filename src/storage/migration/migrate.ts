@@ -60,8 +60,7 @@ export async function migrateDirectory(disk: Disk, options: MigrationOptions): P
   } catch (error) {
     if (!(error instanceof DamagedDataError)) throw error
     throw new DamagedDataError(
-      `${disk.path} is of an earlier version of Balsa and cannot be migrated, because it is damaged: ${error.message} ` +
-        '(The `balsa recover` that helps here is that of the earlier version.)',
+      `${disk.path} is from an earlier version of Balsa and cannot be migrated because it is damaged: ` + `${error.message} (Use the earlier version's \`balsa recover\`.)`,
       { cause: error },
     )
   } finally {
@@ -128,7 +127,6 @@ async function assertSpace(disk: Disk, stateBytes: number): Promise<void> {
   if (freeBytes >= needed) return
   const megabytes = (bytes: number): number => Math.ceil(bytes / 1e6)
   throw new DiskFullError(
-    `${disk.path} is of an earlier version of Balsa. To migrate it takes ${megabytes(needed)} MB of free space, and ` +
-      `there are ${megabytes(freeBytes)} MB. Nothing was changed. Free some space, then start again.`,
+    `${disk.path} is from an earlier version of Balsa. Migrating it requires ${megabytes(needed)} MB of ` + `free space, but only ${megabytes(freeBytes)} MB is available. Nothing was changed. ` + 'Free up some space, then try again.',
   )
 }

@@ -94,7 +94,7 @@ function readChange(storeKey: Uint8Array, reader: Reader): PackedChange {
     else reader.skip(tag)
   }
   if (revision === 0 || keySize < 1 || both === undefined || both.length < keySize)
-    throw damaged(storeKey, 'it has half a change')
+    throw damaged(storeKey, 'it contains an incomplete change')
   const key = both.subarray(0, keySize)
   const replaced = both.length === keySize ? undefined : ([key, both.subarray(keySize)] as const)
   return { revision, key: key.subarray(1), replaced }
@@ -122,9 +122,9 @@ function readOldSession(storeKey: Uint8Array, record: Uint8Array, hash: SetHash)
 }
 
 /**
- *     message Answer {
+ *     message Response {
  *       uint64 sequence = 1; uint64 revision = 2; bool succeeded = 3;
- *       bytes key = 4; bytes record = 5;  // of a compare-and-swap that did not succeed: what was there
+ *       bytes key = 4; bytes record = 5;  // the existing entry, if a compare-and-swap failed
  *     }
  */
 function readAnswer(reader: Reader, session: number, hash: SetHash): Answer {
@@ -142,7 +142,7 @@ function readAnswer(reader: Reader, session: number, hash: SetHash): Answer {
   const found = key && record && readOldRecord(Buffer.concat([Buffer.of(OldPrefix.Present), key]), record)
   const { sequence, revision, succeeded } = numbers
   const flags = (succeeded ? 1 : 0) + (found === undefined ? 0 : 2)
-  hash.add(ElementKind.Answer, found?.seal ?? 0, session, sequence, revision, flags)
+  hash.add(ElementKind.Response, found?.seal ?? 0, session, sequence, revision, flags)
   if (found === undefined) return { ...numbers, current: undefined }
   const { createRevision, revision: modRevision, version, lease } = found
   const value = found.value ?? Buffer.alloc(0)
@@ -185,7 +185,7 @@ export class OldStateHasher {
   }
 
   /** True if the rows counted so far are the keys and sessions of this state. */
-  matches({ presentHash, sessionsHash }: Meta): boolean {
-    return this.#present.value === presentHash && this.#sessions.value === sessionsHash
+  matches({ keysHash, sessionsHash }: Meta): boolean {
+    return this.#present.value === keysHash && this.#sessions.value === sessionsHash
   }
 }

@@ -92,7 +92,7 @@ async function readCopy<T>(
 ): Promise<T> {
   const snapshot = await store.snapshot(machine.presentRows())
   if (snapshot === undefined) {
-    throw new WrongDirectoryError(`The data directory of ${about.nodeId} holds nothing yet`)
+    throw new WrongDirectoryError(`The data directory of ${about.nodeId} has no data yet`)
   }
   async function* chunks(): AsyncGenerator<Uint8Array> {
     for await (const { bytes } of snapshot!.chunks()) yield bytes

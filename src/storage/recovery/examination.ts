@@ -59,7 +59,7 @@ export async function examine(disk: Disk, clock: Clock, options = { former: fals
     const database = await disk.openDatabase(LOG, { ...LOG_OPTIONS, createIfMissing: false })
     opened.unshift(database)
     if ((await Mark.read(disk)) === undefined) {
-      throw damaged(`The mark in ${disk.path} is missing, or broken in both slots`)
+      throw damaged(`The mark in ${disk.path} is missing, or corrupt in both slots`)
     }
     const mark = await Mark.open(disk)
     const store = new LevelLogStore({ database, mark, path: disk.path })

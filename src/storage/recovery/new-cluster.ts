@@ -1,10 +1,10 @@
-import { randomBytes as randomBytesOfSystem } from 'node:crypto'
+import { randomBytes as systemRandomBytes } from 'node:crypto'
 import { type Clock, timeOfDay } from '../../clock.ts'
 import { WrongDirectoryError } from '../../errors.ts'
 import { revisionOfNow } from '../../kv/succession.ts'
 import { newArchiveFolder } from '../../wire/mirroring.ts'
 import {
-  drawIncarnation as drawIncarnationOfSystem,
+  drawIncarnation as systemIncarnation,
   identityAlone,
   writeFormerIdentity,
   writeIdentity,
@@ -42,11 +42,11 @@ export async function makeNewCluster(
   disk: CopyingDisk,
   clock: Clock,
   { identity, log }: { readonly identity: Identity; readonly log: WholeLog },
-  { drawIncarnation = drawIncarnationOfSystem, randomBytes = randomBytesOfSystem }: Randomness = {},
+  { drawIncarnation = systemIncarnation, randomBytes = systemRandomBytes }: Randomness = {},
 ): Promise<Pick<Beginning, 'archive' | 'revision'>> {
   if (log.recovered.last.index === 0) {
     throw new WrongDirectoryError(
-      `${disk.path} holds nothing yet: start a new cluster with an empty directory`,
+      `${disk.path} has no data yet: start a new cluster with an empty directory`,
     )
   }
   const name = await unusedStateName(disk)

@@ -87,12 +87,12 @@ export async function rebuildFromPeer(
 function assertNotBehind(position: LogPosition, { boundary }: RecoveredLog, path: string): void {
   if (position.index < boundary.index) {
     throw new UnavailableError(
-      `The received state ends with entry ${position.index}, but the log in ${path} begins after ${boundary.index}: ask a node that is not as far behind`,
+      `The received state ends at entry ${position.index}, but the log in ${path} starts after entry ` + `${boundary.index}: use a node that is more up to date`,
     )
   }
   if (position.index === boundary.index && position.checksum !== boundary.checksum) {
     throw damaged(
-      `The log in ${path} begins after an entry ${boundary.index} that differs from the cluster's`,
+      `The log in ${path} starts after entry ${boundary.index}, which differs from the cluster's`,
     )
   }
 }

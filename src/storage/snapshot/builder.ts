@@ -123,14 +123,14 @@ export class StateBuilder implements SnapshotBuilder {
       for (const piece of chunk.pieces) {
         if (piece.key !== undefined) {
           if (rows > 0 && Buffer.compare(piece.key, lastKey) <= 0)
-            throw this.#wrong(chunk, 'keys are not in order')
+            throw this.#wrong(chunk, 'its keys are out of order')
           rows++
           lastKey = piece.key
         }
         this.#take(chunk, piece)
       }
-      if (chunk.rows !== rows) throw this.#wrong(chunk, `it should end with row ${chunk.rows}, not ${rows}`)
-      if (chunk.last && this.#cut !== undefined) throw this.#wrong(chunk, 'it ends within a row')
+      if (chunk.rows !== rows) throw this.#wrong(chunk, `it should end at row ${chunk.rows}, not ${rows}`)
+      if (chunk.last && this.#cut !== undefined) throw this.#wrong(chunk, 'it ends in the middle of a row')
     } catch (error) {
       throw (this.#failure = this.#failed(chunk, error))
     }
@@ -149,7 +149,7 @@ export class StateBuilder implements SnapshotBuilder {
   async finish(): Promise<void> {
     if (this.#failure !== undefined) throw this.#failure
     if (!this.#complete)
-      throw new SnapshotError(`A snapshot ended after ${this.#end.chunks} chunks, without its last one`)
+      throw new SnapshotError(`The snapshot ended after ${this.#end.chunks} chunks, before its final chunk`)
     let last: readonly StateChange[]
     try {
       last = this.#rows.finish()
@@ -174,12 +174,12 @@ export class StateBuilder implements SnapshotBuilder {
   #checked(bytes: Uint8Array): DecodedChunk {
     const number = this.#end.chunks + 1
     const damaged = (cause?: unknown): SnapshotError =>
-      new SnapshotError(`Chunk ${number} of a snapshot arrived damaged or out of order`, {
+      new SnapshotError(`Snapshot chunk ${number} arrived damaged or out of order`, {
         cause,
         resumable: true,
       })
     if (this.#complete)
-      throw new SnapshotError(`A chunk arrived after a snapshot's last one`, { resumable: true })
+      throw new SnapshotError('A snapshot chunk arrived after the final chunk', { resumable: true })
     try {
       const chunk = decodeChunk(bytes)
       if (chunk.checksum === chunkChecksum(bytes, this.#end.checksum) && chunk.number === number) return chunk
@@ -192,7 +192,7 @@ export class StateBuilder implements SnapshotBuilder {
 
   #take(chunk: DecodedChunk, piece: Piece): void {
     if (piece.key === undefined) {
-      if (this.#cut === undefined) throw this.#wrong(chunk, 'it continues a row that is complete')
+      if (this.#cut === undefined) throw this.#wrong(chunk, 'it continues a row that is already complete')
       if (!this.#cut.add(piece)) throw this.#wrong(chunk, 'a row has the wrong length')
     } else {
       if (this.#cut !== undefined) throw this.#wrong(chunk, 'a row is incomplete')
@@ -225,13 +225,13 @@ export class StateBuilder implements SnapshotBuilder {
   }
 
   #wrong(chunk: DecodedChunk, what: string): SnapshotError {
-    return new SnapshotError(`Chunk ${chunk.number} of a snapshot is wrong: ${what}`)
+    return new SnapshotError(`Snapshot chunk ${chunk.number} is invalid: ${what}`)
   }
 
   #failed(chunk: DecodedChunk, error: unknown): SnapshotError {
     if (error instanceof SnapshotError) return error
     // The chunk's checksum is right, so the row was not damaged on its way.
-    const message = `Chunk ${chunk.number} of a snapshot has a row that was already damaged at its sender`
+    const message = `Snapshot chunk ${chunk.number} has a row that was already damaged on the sender`
     if (error instanceof DamagedDataError || error instanceof WireError)
       return new SnapshotError(message, { cause: error })
     throw error
@@ -280,7 +280,7 @@ function metaOf(encoded: Uint8Array): SnapshotMeta {
   try {
     return decodeSnapshotMeta(encoded)
   } catch (error) {
-    throw new SnapshotError('The description of a snapshot cannot be read', { cause: error })
+    throw new SnapshotError('The snapshot metadata cannot be decoded', { cause: error })
   }
 }
 
@@ -331,11 +331,11 @@ class SameRows implements RowChecker {
     const found = this.#hasher.hash(this.#meta)
     if (found !== stateHash)
       throw new SnapshotError(
-        `A snapshot's state has the hash ${found}, but its sender announced ${stateHash}`,
+        `The snapshot's state hash is ${found}, but its sender reported ${stateHash}`,
       )
     if (this.#rowsLeft !== 0)
       throw new SnapshotError(
-        `A snapshot has ${Math.abs(this.#rowsLeft)} rows too ${this.#rowsLeft > 0 ? 'few' : 'many'}`,
+        `The snapshot has ${Math.abs(this.#rowsLeft)} too ${this.#rowsLeft > 0 ? 'few' : 'many'} rows`,
       )
     return [[META_KEY, encoded]]
   }
@@ -363,6 +363,6 @@ export async function verifySnapshot(
   } catch (error) {
     if (!(error instanceof SnapshotError)) throw error
     if (error.cause instanceof DamagedDataError) throw error.cause
-    throw damaged(`The state in ${path}: some records are missing or should not be there (wrong hash)`, error)
+    throw damaged(`The state in ${path}: some records are missing or unexpected (hash mismatch)`, error)
   }
 }

@@ -105,7 +105,7 @@ export class ChunkWriter {
       bytes: this.#start.bytes + bytes.length,
       // Copied, because a view would keep a whole page of rows in memory.
       lastKey: Uint8Array.from(this.#lastKey),
-      cutAt: this.#cutAt,
+      valueOffset: this.#cutAt,
       checksum,
     }
     return { bytes, end, last }
@@ -141,7 +141,7 @@ export function chunkChecksum(bytes: Uint8Array, previousChecksum: number): numb
 export function decodeChunk(bytes: Uint8Array): DecodedChunk {
   const reader = new Reader(bytes)
   const pieces: Piece[] = []
-  const chunk = { number: 0, pieces, rows: 0, last: false, checksum: 0 }
+  const chunk = { number: 0, fragments: pieces, rows: 0, last: false, checksum: 0 }
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
     if (tag === 0x08) chunk.number = reader.uint()
     else if (tag === 0x12) {

@@ -71,7 +71,7 @@ async function makeOwn(store: LevelStateStore, path: string, from: Inheritance):
   const own = successorOf(decodeMeta(stored), from)
   const { applied, revision } = own
   if (!Number.isSafeInteger(applied.index) || revision > MAX_FIRST_REVISION)
-    throw new DamagedDataError(`The state in ${path} ends with an entry or a revision that is too large`)
+    throw new DamagedDataError(`The last entry index or revision of the state in ${path} is too large`)
   const changes: StateChange[] = []
   for (const prefix of [Prefix.Session, Prefix.Event])
     for await (const page of store.scan(prefixBytes(prefix)))

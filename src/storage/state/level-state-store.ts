@@ -149,7 +149,7 @@ export class LevelStateStore implements StateStore {
   }
 
   async snapshot(present: PresentRows): Promise<StateSnapshot | undefined> {
-    assert(this.#checkpoint === undefined, 'no snapshot is taken while a checkpoint is written')
+    assert(this.#checkpoint === undefined, 'a snapshot cannot be taken while a checkpoint is being written')
     return openSnapshot(this.#opened().snapshot(), present, this.#snapshots)
   }
 
@@ -160,7 +160,7 @@ export class LevelStateStore implements StateStore {
 
   #opened(): Database {
     if (this.#database === undefined)
-      throw new BrokenInvariantError('The state store is used before it is open')
+      throw new BrokenInvariantError('The state store is not open')
     return this.#database
   }
 }

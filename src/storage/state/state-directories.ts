@@ -26,7 +26,7 @@ export class StateDirectories {
   }
 
   get store(): StateStore {
-    if (this.#store === undefined) throw new BrokenInvariantError('The state is used before it is open')
+    if (this.#store === undefined) throw new BrokenInvariantError('The state is not open')
     return this.#store
   }
 

@@ -14,9 +14,9 @@ const STOP_GRACE_S = '20'
 
 /** The requirement of a fault that not every project meets. */
 const NEEDS: Readonly<Partial<Record<FaultKind, string>>> = {
-  cut: 'Linux, the engine on this machine, and root or sudo without a password',
-  slow: 'Linux with netem (sch_netem), the engine on this machine, and root or sudo without a password',
-  disk: 'the service `disks` of docker/compose.chaos.yaml',
+  cut: 'Linux, a local Docker engine, and root or passwordless sudo',
+  slow: 'Linux with netem (sch_netem), a local Docker engine, and root or passwordless sudo',
+  disk: 'the `disks` service from docker/compose.chaos.yaml',
 }
 
 /** Number of attempts to pause a container. */
@@ -154,7 +154,7 @@ class ComposeTarget implements ChaosTarget {
 
   #need(kind: FaultKind): void {
     if (!this.supports.has(kind)) {
-      throw new FaultsError(`"${kind}" is not possible for this project here: it needs ${NEEDS[kind]}`)
+      throw new FaultsError(`fault "${kind}" is not available: it requires ${NEEDS[kind]}`)
     }
   }
 
@@ -165,7 +165,7 @@ class ComposeTarget implements ChaosTarget {
 
   async #find(id: string): Promise<NodeContainer> {
     const node = (await this.#project.nodes()).find((node) => node.id === id)
-    if (!node) throw new FaultsError(`the project has no node ${id}`)
+    if (!node) throw new FaultsError(`no node ${id} in the project`)
     return node
   }
 }
@@ -257,7 +257,7 @@ class ComposeProject {
   async nodes(): Promise<NodeContainer[]> {
     const said = await this.docker('inspect', '--type', 'container', ...this.#containers)
     const nodes = (JSON.parse(said) as Inspected[]).flatMap((container) => nodeOf(container) ?? [])
-    if (nodes.length === 0) throw new FaultsError('no container of the project has a BALSA_ID')
+    if (nodes.length === 0) throw new FaultsError('no container in the project sets BALSA_ID')
     return nodes.sort((one, other) => one.id.localeCompare(other.id, 'en', { numeric: true }))
   }
 
@@ -307,7 +307,7 @@ const runCommand: RunCommand = (program, args, input = '') =>
     child.on('close', (code, signal) => {
       if (code === 0) return resolve(Buffer.concat(out).toString())
       const words = Buffer.concat(said).toString().trim()
-      failed(words === '' ? `ended with ${signal ?? code}` : words)
+      failed(words === '' ? `exited with ${signal ?? code}` : words)
     })
     // A program may end without reading its input. Then its exit code counts, not the broken pipe.
     child.stdin.on('error', () => {})

@@ -28,7 +28,7 @@ export class Dice {
 
   pick<T>(items: readonly T[]): T {
     const picked = items[this.below(items.length)]
-    if (picked === undefined) throw new RangeError('there is nothing to pick from')
+    if (picked === undefined) throw new RangeError('cannot pick from an empty list')
     return picked
   }
 

@@ -74,7 +74,7 @@ export class Injector {
   async run(action: Action): Promise<void> {
     const needed = neededFor(action)
     if (needed !== undefined && !this.#target.supports.has(needed)) {
-      throw new FaultsError(`this target cannot ${describeStep(action)} (it knows no "${needed}")`)
+      throw new FaultsError(`cannot ${describeStep(action)}: this target does not support "${needed}"`)
     }
     switch (action.do) {
       case 'kill':
@@ -104,7 +104,7 @@ export class Injector {
           ...(direction === 'in' ? [] : [[node, other] as const]),
           ...(direction === 'out' ? [] : [[other, node] as const]),
         ])
-        const label = { both: 'cut off', in: 'hears nobody', out: 'is heard by nobody' }[direction]
+        const label = { both: 'isolated', in: 'isolated (inbound)', out: 'isolated (outbound)' }[direction]
         return this.#cut(`${node} ${label}`, [node], cuts)
       }
       case 'split': {
@@ -154,7 +154,7 @@ export class Injector {
       throw new FaultsError(
         who === 'follower'
           ? 'no follower is running'
-          : `there is no node "${who}": nodes are ${this.#target.nodes.join(', ')}, and no earlier step says "as": "${who}"`,
+          : `unknown node "${who}": the nodes are ${this.#target.nodes.join(', ')}, and no earlier step has "as": "${who}"`,
       )
     }
     return [node]
@@ -168,7 +168,7 @@ export class Injector {
       if (leader !== undefined && this.running.includes(leader)) return leader
       await pause(this.#clock, POLL_MS)
     }
-    throw new FaultsError(`nobody leads, after ${LEADER_PATIENCE_MS / 1000} s`)
+    throw new FaultsError(`no leader after ${LEADER_PATIENCE_MS / 1000} s`)
   }
 
   async #single(

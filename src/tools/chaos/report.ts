@@ -9,11 +9,11 @@ interface ReportOptions {
   readonly check?: CheckResult<unknown, KvInput, KvOutput> | undefined
 }
 
-const ROLES: readonly (readonly [role: string, words: string])[] = Object.freeze([
+const ROLES: readonly (readonly [role: string, label: string])[] = Object.freeze([
   ['leader', 'leader'],
   ['follower', 'follower'],
   ['candidate', 'candidate'],
-  ['unreachable', 'does not answer'],
+  ['unreachable', 'unreachable'],
 ])
 
 /** Renders a run as a page without external files: the verdict, the timeline and the details. */
@@ -28,7 +28,7 @@ export function renderChaosReport(result: ChaosResult, { check }: ReportOptions 
     `<p>${nodes.length} nodes (${nodes.map(escapeHtml).join(', ')}), ${seconds(durationMs)}, seed ${seed}</p></header>`,
     `<div class="tiles">${tiles(result).join('')}</div>`,
     problems.length > 0 ? problemSection(result, check) : '',
-    `<section><h2>What happened</h2>${legend()}${renderCharts(result)}</section>`,
+    `<section><h2>Timeline</h2>${legend()}${renderCharts(result)}</section>`,
     result.expectations.length > 0 ? expectationSection(result.expectations) : '',
     promiseSection(result),
     faultSection(result),
@@ -47,10 +47,10 @@ function tiles({ operations, seconds: perSecond, gaps, faults, terms }: ChaosRes
   const tile = (value: string, words: string) => `<div><b>${value}</b><span>${words}</span></div>`
   return [
     tile(count(operations.ok), 'operations succeeded'),
-    tile(count(operations.failed), 'failed for certain'),
-    tile(count(operations.unknown), 'of unknown outcome'),
-    tile(`${median}/s`, 'median of the seconds with a success'),
-    tile(longest === 0 ? '–' : seconds(longest), 'longest without a success'),
+    tile(count(operations.failed), 'operations failed'),
+    tile(count(operations.unknown), 'outcome unknown'),
+    tile(`${median}/s`, 'median throughput, excluding outages'),
+    tile(longest === 0 ? '–' : seconds(longest), 'longest outage'),
     tile(count(faults.length), 'faults'),
     tile(count(terms), 'terms with a leader'),
   ]
@@ -70,17 +70,17 @@ function problemSection({ problems }: ChaosResult, check: ReportOptions['check']
   })
   const isShown = check === undefined || problems.some(({ kind }) => kind === 'not-linearizable')
   const words = isShown ? '' : `<pre>${escapeHtml(renderText(check))}</pre>`
-  return `<section class="bad"><h2>What is wrong</h2><ul>${items.join('')}</ul>${words}</section>`
+  return `<section class="bad"><h2>Problems</h2><ul>${items.join('')}</ul>${words}</section>`
 }
 
 function expectationSection(expectations: readonly ExpectationResult[]): string {
   const rows = expectations.map(({ text, atMs, tookMs, wrong }) => {
-    const found = wrong === undefined ? `so after ${seconds(tookMs)}` : escapeHtml(wrong)
+    const found = wrong === undefined ? `met after ${seconds(tookMs)}` : escapeHtml(wrong)
     const mark = wrong === undefined ? '<td class="yes">✔</td>' : '<td class="no">✖</td>'
     return `<tr>${mark}<td class="num">${seconds(atMs)}</td><td>${escapeHtml(text)}</td><td>${found}</td></tr>`
   })
   return (
-    '<section><h2>What was expected</h2><table><tr><th></th><th class="num">at</th><th>expected</th><th>found</th></tr>' +
+    '<section><h2>Expectations</h2><table><tr><th></th><th class="num">at</th><th>expected</th><th>result</th></tr>' +
     `${rows.join('')}</table></section>`
   )
 }
@@ -95,34 +95,33 @@ function promiseSection({ checked, unique, terms, loggedTerms, stateHash, proble
     '<section><h2>Guarantees</h2><table>',
     row(
       broken('not-linearizable', 'undecided'),
-      'Every operation takes effect at one moment',
+      'Every operation takes effect atomically',
       `${count(operations)} operations on ${count(keys)} keys, checked for linearizability: ${checked.verdict}`,
     ),
     row(
       broken('lost'),
-      'Nothing acknowledged is lost',
-      `${count(unique.acknowledged)} keys, each written once and acknowledged, read back`,
+      'No acknowledged write is lost',
+      `read back ${count(unique.acknowledged)} keys, each written once and acknowledged`,
     ),
     row(
       broken('applied-twice', 'undead'),
-      'A write is applied once, one that failed for certain not at all',
-      `their versions, and those of ${count(unique.unknown)} of unknown outcome and ${count(unique.failed)} that failed`,
+      'Writes are applied at most once, and failed writes never',
+      `checked the versions of those keys, plus ${count(unique.unknown)} with an unknown outcome and ${count(unique.failed)} that failed`,
     ),
     row(
       broken('two-leaders'),
-      'A term has one leader at most',
-      `status of every node ten times a second, and all logs; ${count(terms)} terms had a leader, ` +
-        `${count(loggedTerms)} of them are in a log`,
+      'Each term has at most one leader',
+      `polled every node ten times per second and read all logs; ${count(terms)} terms had a leader, ` + `${count(loggedTerms)} of them found in a log`,
     ),
     row(
       broken('replicas-differ', 'not-settled'),
-      'All nodes have the same state in the end',
-      `state hash ${stateHash === null ? 'not agreed on' : `<code>${escapeHtml(stateHash.slice(0, 16))}…</code>`}`,
+      'All nodes converge to the same state',
+      `state hash ${stateHash === null ? 'did not converge' : `<code>${escapeHtml(stateHash.slice(0, 16))}…</code>`}`,
     ),
     row(
       broken('died'),
-      'No node ends by itself',
-      'every node that was not killed or stopped answered after healing',
+      'No node exits unexpectedly',
+      'every node that was not killed or stopped responded after healing',
     ),
     '</table></section>',
   ].join('\n')
@@ -135,10 +134,10 @@ function faultSection({ faults, skipped }: ChaosResult): string {
       ({ fromMs, toMs, label }) =>
         `<tr><td class="num">${seconds(fromMs)}</td><td class="num">${seconds(toMs - fromMs)}</td><td>${escapeHtml(label)}</td></tr>`,
     )
-  const left = skipped > 0 ? `<p class="small">${skipped} steps had nothing to do something to.</p>` : ''
+  const left = skipped > 0 ? `<p class="small">Steps skipped because they could not be executed: ${skipped}</p>` : ''
   return (
-    `<section><details><summary>${faults.length} faults</summary><table><tr><th class="num">at</th><th class="num">for</th>` +
-    `<th>what</th></tr>${rows.join('')}</table>${left}</details></section>`
+    `<section><details><summary>${faults.length} faults</summary><table><tr><th class="num">at</th><th class="num">duration</th>` +
+    `<th>fault</th></tr>${rows.join('')}</table>${left}</details></section>`
   )
 }
 
@@ -196,7 +195,7 @@ function renderCharts(result: ChaosResult): string {
   drawAxis(canvas, durationMs, bottom)
   const healed = round(x(healedMs))
   canvas.parts.push(
-    `<line class="healed" x1="${healed}" x2="${healed}" y1="${TOP}" y2="${bottom}"><title>all healed</title></line>`,
+    `<line class="healed" x1="${healed}" x2="${healed}" y1="${TOP}" y2="${bottom}"><title>all faults removed</title></line>`,
   )
   const height = bottom + AXIS
   return `<div class="picture"><svg width="${round(width)}" height="${height}" viewBox="0 0 ${round(width)} ${height}">${canvas.parts.join('\n')}</svg></div>`
@@ -205,7 +204,7 @@ function renderCharts(result: ChaosResult): string {
 function drawThroughput(canvas: Canvas, perSecond: readonly Second[], top: number): void {
   const most = niceCeiling(Math.max(1, ...perSecond.map(({ ok, failed, unknown }) => ok + failed + unknown)))
   const y = (value: number) => top + PLOT - (value / most) * PLOT
-  drawScale(canvas, 'operations', 'a second', top, [0, most / 2, most], y)
+  drawScale(canvas, 'throughput', 'operations per second', top, [0, most / 2, most], y)
   for (const [index, { ok, failed, unknown }] of perSecond.entries()) {
     const left = canvas.x(index * 1000)
     const barWidth = Math.max(1, canvas.x((index + 1) * 1000) - left - 1)
@@ -244,7 +243,7 @@ function drawLatency(canvas: Canvas, perSecond: readonly Second[], top: number):
 }
 
 function drawRoles(canvas: Canvas, { nodes, roles }: ChaosResult, top: number): void {
-  canvas.parts.push(`<text class="title" x="${LEFT}" y="${top - 8}">role of each node</text>`)
+  canvas.parts.push(`<text class="title" x="${LEFT}" y="${top - 8}">node roles</text>`)
   for (const [row, id] of nodes.entries()) {
     const y = top + row * ROLE_ROW
     canvas.parts.push(`<text class="name" x="${LEFT - 10}" y="${y + 14}">${escapeHtml(id)}</text>`)

@@ -160,7 +160,7 @@ export class ChaosRun {
     const [injector, watcher, meter, clock] = [this.#injector, this.#watcher, this.#meter, this.#clock]
     const expectations = new Expectations({ injector, watcher, workload, meter, client, key, clock })
     for (const step of steps) {
-      if (signal?.aborted) return this.#event('phase', 'the schedule was ended early')
+      if (signal?.aborted) return this.#event('phase', 'schedule interrupted')
       const text = describeStep(step, (name) => injector.remembered(name)?.node ?? name)
       if ('waitMs' in step) await pause(this.#clock, step.waitMs, signal)
       else if ('expect' in step) {
@@ -186,7 +186,7 @@ export class ChaosRun {
 
   /** Removes all faults, checks whether a node ended by itself, and then starts all nodes. */
   async #heal(): Promise<void> {
-    this.#event('phase', 'healing: links, then paused nodes, then dead ones')
+    this.#event('phase', 'healing: restoring links, resuming paused nodes, restarting stopped ones')
     const { target } = this.#options
     await this.#injector.run({ do: 'heal' })
     await this.#injector.run({ do: 'resume', node: 'all' })
@@ -198,7 +198,7 @@ export class ChaosRun {
     if (died !== undefined) {
       this.#problems.push({
         kind: 'died',
-        text: `${died} does not answer, although it was not killed or stopped: see its log`,
+        text: `${died} is unreachable but was not killed or stopped: check its log`,
       })
     }
     await this.#injector.run({ do: 'start', node: 'all' })
@@ -212,15 +212,15 @@ export class ChaosRun {
     times: Pick<ChaosResult, 'healedMs' | 'gaps'>,
   ): Promise<ChaosRecords> {
     const { target, name, seed } = this.#options
-    this.#event('phase', 'waiting until all nodes agree')
+    this.#event('phase', 'waiting for all nodes to converge')
     const settled = () =>
-      this.#watcher.leader() === undefined ? 'nobody leads' : agreement(this.#watcher.views, target.nodes)
+      this.#watcher.leader() === undefined ? 'no leader' : agreement(this.#watcher.views, target.nodes)
     const unsettled = await untilRight(this.#clock, SETTLE_PATIENCE_MS, settled)
     if (unsettled !== undefined) this.#problems.push({ kind: 'not-settled', text: unsettled })
     const durationMs = this.#now()
     const seconds = this.#meter.seconds()
     const replicas = this.#watcher.views.filter(({ role }) => role !== 'unreachable')
-    this.#event('phase', 'reading back what was acknowledged, and checking the history')
+    this.#event('phase', 'verifying acknowledged writes and checking the history')
     const { unique, history, errors } = workload
     const versions = await this.#versions(client, [
       ...unique.acknowledged,
@@ -291,7 +291,7 @@ export class ChaosRun {
       return await this.#options.target.log(id, this.#beganMs)
     } catch (error) {
       if (!(error instanceof FaultsError)) throw error
-      this.#event('phase', `${error.message}: its terms are known only from its status`)
+      this.#event('phase', `${error.message}; using only its status to track its terms`)
       return ''
     }
   }
@@ -307,7 +307,7 @@ export class ChaosRun {
       }
       return versions
     } catch (error) {
-      this.#problems.push({ kind: 'not-settled', text: `what was written cannot be read: ${String(error)}` })
+      this.#problems.push({ kind: 'not-settled', text: `cannot read back the written keys: ${String(error)}` })
       return undefined
     }
   }
@@ -326,7 +326,7 @@ async function assertFast(client: BalsaClient, key: string): Promise<void> {
   await client.put(key, '', { fast: true })
   const { nodes } = await client.status()
   if (!nodes.some(({ fastWrites }) => fastWrites !== null && fastWrites.held > 0))
-    throw new FaultsError('the nodes allow no fast writes: start all of them with --write-mode nilext')
+    throw new FaultsError('fast writes are not enabled: start all nodes with --write-mode nilext')
 }
 
 /** The errors that mean "no service". Errors that are the caller's mistake are not among them. */
@@ -396,14 +396,14 @@ class Expectations {
     const { client, key, clock } = this.#world
     const deadline = clock.now() + withinMs
     const value = `${this.#asked++}`
-    for (let last = 'nothing was answered'; ;) {
+    for (let last = 'no response'; ;) {
       const timeoutMs = Math.ceil(deadline - clock.now())
       if (timeoutMs < 1) return last
       try {
         await client.put(key, value, { timeoutMs })
         const left = Math.max(1, Math.ceil(deadline - clock.now()))
         const entry = await client.get(key, { timeoutMs: left })
-        return entry?.text() === value ? undefined : `wrote ${value} and read ${entry?.text() ?? 'nothing'}`
+        return entry?.text() === value ? undefined : `wrote ${value} but read ${entry?.text() ?? 'nothing'}`
       } catch (error) {
         if (!(error instanceof BalsaError)) throw error
         last = `${error.code}: ${error.message}`
@@ -425,14 +425,14 @@ class Expectations {
   #leader(step: Expectation & { expect: 'leader' }): string | undefined {
     const { injector, watcher } = this.#world
     const leader = watcher.leader()
-    if (leader === undefined || !injector.running.includes(leader.id)) return 'nobody leads'
+    if (leader === undefined || !injector.running.includes(leader.id)) return 'no leader'
     const node = (who: string) => injector.remembered(who)?.node ?? who
-    if (step.is !== undefined && leader.id !== node(step.is)) return `${leader.id} leads`
-    if (step.not !== undefined && leader.id === node(step.not)) return `${leader.id} leads`
+    if (step.is !== undefined && leader.id !== node(step.is)) return `${leader.id} is the leader`
+    if (step.not !== undefined && leader.id === node(step.not)) return `${leader.id} is the leader`
     const term = step.termOf === undefined ? undefined : injector.remembered(step.termOf)?.term
     return term === undefined || term === leader.term
       ? undefined
-      : `the term was ${term} and is ${leader.term}`
+      : `the term changed from ${term} to ${leader.term}`
   }
 }
 
@@ -454,9 +454,9 @@ async function told(what: string, call: Promise<unknown>): Promise<string | unde
 export function agreement(views: readonly NodeView[], ids: readonly string[]): string | undefined {
   const nodes = views.filter(({ id }) => ids.includes(id))
   const away = nodes.find(({ role }) => role === 'unreachable')
-  if (away !== undefined) return `${away.id} does not answer`
+  if (away !== undefined) return `${away.id} is unreachable`
   const [first] = nodes
-  if (first === undefined) return 'no node should run'
+  if (first === undefined) return 'no node is expected to be running'
   const behind = nodes.find(
     (node) => node.lastApplied !== node.lastIndex || node.lastApplied !== first.lastApplied,
   )
@@ -464,7 +464,7 @@ export function agreement(views: readonly NodeView[], ids: readonly string[]): s
     const where = nodes
       .map(({ id, lastApplied, lastIndex }) => `${id} ${lastApplied} of ${lastIndex}`)
       .join(', ')
-    return `they have not applied the same entries: ${where}`
+    return `the nodes have not applied the same entries: ${where}`
   }
   const hashes = new Set(nodes.map(({ stateHash }) => stateHash))
   if (hashes.size === 1) return undefined

@@ -49,16 +49,16 @@ export function parseScenario(text: string): Scenario {
     content = parseJson(text)
   } catch (error) {
     const { message } = error as Error
-    throw new FaultsError(error instanceof TextError ? message : `it is not JSON: ${message}`)
+    throw new FaultsError(error instanceof TextError ? message : `invalid JSON: ${message}`)
   }
   const { name, about = '', nodes = 1, steps } = (content ?? {}) as Fields
   if (typeof name !== 'string' || name === '')
-    throw new FaultsError('"name" must be a text that is not empty')
-  if (typeof about !== 'string') throw new FaultsError('"about" must be a text')
+    throw new FaultsError('"name" must be a non-empty string')
+  if (typeof about !== 'string') throw new FaultsError('"about" must be a string')
   if (typeof nodes !== 'number' || !Number.isInteger(nodes) || nodes < 1) {
-    throw new FaultsError('"nodes" must be the lowest number of nodes that it needs')
+    throw new FaultsError('"nodes" must be a positive integer: the minimum number of nodes required')
   }
-  if (!Array.isArray(steps) || steps.length === 0) throw new FaultsError('"steps" must be a list of steps')
+  if (!Array.isArray(steps) || steps.length === 0) throw new FaultsError('"steps" must be a non-empty array')
   const names = new Set<string>()
   const read = steps.map((step, index) => {
     try {
@@ -72,18 +72,18 @@ export function parseScenario(text: string): Scenario {
 }
 
 function readStep(value: unknown, names: Set<string>): Step {
-  if (typeof value !== 'object' || value === null) throw new FaultsError('a step is an object')
+  if (typeof value !== 'object' || value === null) throw new FaultsError('a step must be an object')
   const step = value as Fields
   const heads = ['wait', 'do', 'expect'].filter((head) => head in step)
-  if (heads.length !== 1) throw new FaultsError('a step has one of "wait", "do" and "expect"')
+  if (heads.length !== 1) throw new FaultsError('a step must have exactly one of "wait", "do" or "expect"')
   const head = heads[0]!
   const kind = head === 'wait' ? head : `${head} ${String(step[head])}`
   const fields = Object.hasOwn(FIELDS, kind) ? FIELDS[kind]! : undefined
-  if (fields === undefined) throw new FaultsError(`there is no "${head}": "${String(step[head])}"`)
+  if (fields === undefined) throw new FaultsError(`unknown step "${head}": "${String(step[head])}"`)
   checkFields(step, [head, 'note?', ...fields.filter((field) => field !== head)])
   if (head === 'wait') return { waitMs: duration(step.wait, 'wait') }
   if (typeof step.as === 'string') {
-    if (WORDS.has(step.as)) throw new FaultsError(`"${step.as}" already has a meaning: choose another name`)
+    if (WORDS.has(step.as)) throw new FaultsError(`"${step.as}" is reserved: choose another name`)
     names.add(step.as)
   }
   return head === 'do' ? readAction(step) : readExpectation(step, names)
@@ -92,12 +92,12 @@ function readStep(value: unknown, names: Set<string>): Step {
 function checkFields(step: Fields, fields: readonly string[]): void {
   const known = new Set(fields.map((field) => field.replace('?', '')))
   const foreign = Object.keys(step).find((field) => !known.has(field))
-  if (foreign !== undefined) throw new FaultsError(`it has no "${foreign}"`)
+  if (foreign !== undefined) throw new FaultsError(`unknown field "${foreign}"`)
   const missing = fields.find((field) => !field.endsWith('?') && !(field in step))
   if (missing !== undefined) throw new FaultsError(`"${missing}" is missing`)
   for (const field of ['node', 'from', 'to', 'as', 'is', 'not', 'termOf', 'note']) {
     if (field in step && (typeof step[field] !== 'string' || step[field] === '')) {
-      throw new FaultsError(`"${field}" must be a text`)
+      throw new FaultsError(`"${field}" must be a non-empty string`)
     }
   }
 }
@@ -110,7 +110,7 @@ function readAction(step: Fields): Action {
     'nodes' in step &&
     !(Array.isArray(step.nodes) && step.nodes.every((each) => typeof each === 'string'))
   ) {
-    throw new FaultsError('"nodes" must be a list of nodes')
+    throw new FaultsError('"nodes" must be an array of node names')
   }
   if (step.do === 'slow') checkSlowness(step, 'slow')
   return Object.freeze(without(step, 'note')) as unknown as Action
@@ -121,7 +121,7 @@ function readExpectation({ within, for: how, ...rest }: Fields, names: Set<strin
     throw new FaultsError('"role" must be "leader" or "follower"')
   }
   if (typeof rest.termOf === 'string' && !names.has(rest.termOf)) {
-    throw new FaultsError(`no earlier step remembers "${rest.termOf}"`)
+    throw new FaultsError(`no earlier step defines "${rest.termOf}" with "as"`)
   }
   const times = {
     ...(within === undefined ? {} : { withinMs: duration(within, 'within') }),
@@ -140,7 +140,7 @@ function duration(value: unknown, field: string): number {
   const match = /^(\d+(?:\.\d+)?)(ms|s|m)$/.exec(String(value))
   const milliseconds = match ? Number(match[1]) * UNITS[match[2] as keyof typeof UNITS] : Number.NaN
   if (!(milliseconds >= 1 && milliseconds <= LONGEST_MS)) {
-    throw new FaultsError(`"${field}" must be a time such as "500ms", "5s" or "1m"`)
+    throw new FaultsError(`"${field}" must be a duration such as "500ms", "5s" or "1m"`)
   }
   return Math.round(milliseconds)
 }

@@ -100,13 +100,13 @@ function describeAction(action: Action, named: (who: Who) => string): string {
       return `cut ${named(action.from)} → ${named(action.to)}`
     case 'isolate': {
       const { direction = 'both' } = action
-      const what = { in: ' from what is sent to it', out: ' from what it sends', both: '' }[direction]
-      return `cut ${named(action.node)} off${what}`
+      const what = { in: ' (inbound)', out: ' (outbound)', both: '' }[direction]
+      return `isolate ${named(action.node)}${what}`
     }
     case 'split':
       return `split ${action.nodes.map(named).join(', ')} from the others`
     case 'slow':
-      return `slow ${named(action.node)}: ${describeSlowness(action)}`
+      return `slow down ${named(action.node)}: ${describeSlowness(action)}`
     case 'fillDisk':
       return `fill the disk of ${named(action.node)}`
     case 'heal':
@@ -118,7 +118,7 @@ function describeAction(action: Action, named: (who: Who) => string): string {
 
 /** Such as `20 ms, 10 % lost, 5 Mbit/s`. */
 export function describeSlowness({ delayMs, lossRate, mbitPerSecond }: Slowness): string {
-  const loss = lossRate > 0 ? `, ${Math.round(lossRate * 100)} % lost` : ''
+  const loss = lossRate > 0 ? `, ${Math.round(lossRate * 100)}% loss` : ''
   const width = mbitPerSecond === undefined ? '' : `, ${mbitPerSecond} Mbit/s`
   return `${delayMs} ms${loss}${width}`
 }
@@ -128,11 +128,11 @@ function describeExpectation(step: Expectation, named: (who: Who) => string): st
     case 'service':
       return `a put and a get succeed within ${seconds(step.withinMs)}`
     case 'no-service':
-      return `no put and no get succeeds for ${seconds(step.forMs)}, and the errors say why`
+      return `a put and a get both fail as unavailable for ${seconds(step.forMs)}`
     case 'leader': {
       const which = [
         step.is === undefined ? '' : ` that is ${named(step.is)}`,
-        step.not === undefined ? '' : ` that is not ${named(step.not)}`,
+        step.not === undefined ? '' : ` other than ${named(step.not)}`,
         step.termOf === undefined ? '' : ` in the term of ${step.termOf}`,
       ]
       return `a leader${which.join('')} within ${seconds(step.withinMs)}`
@@ -140,9 +140,9 @@ function describeExpectation(step: Expectation, named: (who: Who) => string): st
     case 'role':
       return `${named(step.node)} is a ${step.role} within ${seconds(step.withinMs)}`
     case 'agreement':
-      return `all nodes hold the same within ${seconds(step.withinMs)}`
+      return `all nodes converge within ${seconds(step.withinMs)}`
     case 'no-failures':
-      return 'no operation of the workload failed'
+      return 'no workload operation failed'
   }
 }
 

@@ -101,8 +101,8 @@ function judgeUnique({ unique, versions }: Evidence): Problem[] {
   const undead = failed.filter((key) => version(key) > 0)
   return [
     ...found('lost', lost, 'acknowledged, but missing'),
-    ...found('applied-twice', twice, 'written once, but applied several times'),
-    ...found('undead', undead, 'reported as failed for certain, but applied'),
+    ...found('applied-twice', twice, 'written once, but applied more than once'),
+    ...found('undead', undead, 'reported as definitely failed, but applied'),
   ]
 }
 
@@ -111,7 +111,7 @@ function judgeLeaders(leaders: Evidence['leaders']): Problem[] {
     .filter(([, ids]) => ids.size > 1)
     .map(([term, ids]) => ({
       kind: 'two-leaders',
-      text: `term ${term} had the leaders ${[...ids].sort().join(' and ')}`,
+      text: `term ${term} had multiple leaders: ${[...ids].sort().join(' and ')}`,
     }))
 }
 
@@ -125,7 +125,7 @@ function judgeReplicas(replicas: readonly FinalNode[]): Problem[] {
     .filter(([, nodes]) => new Set(nodes.map(({ stateHash }) => stateHash)).size > 1)
     .map(([index, nodes]) => {
       const hashes = nodes.map(({ id, stateHash }) => `${id} ${stateHash}`).join(', ')
-      return { kind: 'replicas-differ', text: `after entry ${index} the states differ: ${hashes}` }
+      return { kind: 'replicas-differ', text: `the states differ after entry ${index}: ${hashes}` }
     })
 }
 

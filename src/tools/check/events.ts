@@ -71,14 +71,14 @@ export function toOperations<Input, Output>(events: Iterable<HistoryEvent>): Ope
       const event = plain(recorded)
       if (event.type === 'invoke') {
         if (pending.has(event.process)) {
-          throw new HistoryError(`process ${event.process} begins an operation before its last one has ended`)
+          throw new HistoryError(`process ${event.process} invokes an operation before its previous one has completed`)
         }
         partsOf(event)
         pending.set(event.process, { event, call })
         continue
       }
       const asked = pending.get(event.process)
-      if (!asked) throw new HistoryError(`process ${event.process} ends an operation that it has not begun`)
+      if (!asked) throw new HistoryError(`process ${event.process} completes an operation that it never invoked`)
       pending.delete(event.process)
       if (event.type !== 'fail') operations.push(...pair(asked, event, call))
     } catch (error) {
@@ -132,7 +132,7 @@ function plainField(name: string, value: unknown): unknown {
   if (COUNTS.has(name)) {
     if (value === undefined || typeof value === 'number') return value
     if (typeof value === 'string' && /^\d+$/.test(value)) return Number(value)
-    throw new HistoryError(`"${name}" must be a whole number, not ${JSON.stringify(value)}`)
+    throw new HistoryError(`"${name}" must be an integer, not ${JSON.stringify(value)}`)
   }
   if (typeof value !== 'object' || value === null) return value
   if (name === 'value') return JSON.stringify(value)
@@ -149,7 +149,7 @@ function partsOf(event: HistoryEvent): readonly Part[] {
 function translationOf({ op }: HistoryEvent): Translation {
   const translation = op === undefined ? undefined : TRANSLATIONS[op]
   if (!translation) {
-    throw new HistoryError(`"op" is ${JSON.stringify(op)}; it can be ${Object.keys(TRANSLATIONS).join(', ')}`)
+    throw new HistoryError(`unknown "op" ${JSON.stringify(op)}: expected one of ${Object.keys(TRANSLATIONS).join(', ')}`)
   }
   return translation
 }
@@ -161,7 +161,7 @@ function keyOf({ key = ONLY_KEY }: HistoryEvent): string {
 
 /** Returns a required field. */
 function need<T>(value: T | undefined, name: string, where: string): T {
-  if (value === undefined) throw new HistoryError(`${where} needs "${name}"`)
+  if (value === undefined) throw new HistoryError(`${where} requires "${name}"`)
   return value
 }
 
@@ -189,7 +189,7 @@ const TRANSLATIONS: Readonly<Record<string, Translation>> = Object.freeze({
   // Operations of a register.
   read: single(
     () => ({ op: 'read' }),
-    ({ value }) => ({ value: need(value, 'value', 'the answer to a read') }),
+    ({ value }) => ({ value: need(value, 'value', 'a read response') }),
   ),
   write: single(
     ({ value }) => ({ op: 'write', value: need(value, 'value', 'a write') }),
@@ -201,7 +201,7 @@ const TRANSLATIONS: Readonly<Record<string, Translation>> = Object.freeze({
     answer: ({ entry, entries, revision, value }, part) => {
       if (value !== undefined) return { value }
       const seen = entries ? entries[part] : entry
-      return given({ entry: need(seen, entries ? 'entries' : 'entry', 'the answer to a get'), revision })
+      return given({ entry: need(seen, entries ? 'entries' : 'entry', 'a get response'), revision })
     },
   },
   put: {
@@ -218,7 +218,7 @@ const TRANSLATIONS: Readonly<Record<string, Translation>> = Object.freeze({
   delete: single(
     () => ({ op: 'delete' }),
     ({ deleted, revision }) =>
-      given({ deleted: need(deleted, 'deleted', 'the answer to a delete'), revision }),
+      given({ deleted: need(deleted, 'deleted', 'a delete response'), revision }),
   ),
   // For a register, `expected` is a value. For a store, it is an object that names the condition.
   cas: single(
@@ -231,6 +231,6 @@ const TRANSLATIONS: Readonly<Record<string, Translation>> = Object.freeze({
       }
     },
     ({ succeeded, revision, current }) =>
-      given({ succeeded: need(succeeded, 'succeeded', 'the answer to a cas'), revision, current }),
+      given({ succeeded: need(succeeded, 'succeeded', 'a cas response'), revision, current }),
   ),
 })

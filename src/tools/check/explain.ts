@@ -16,18 +16,17 @@ export function explainWindow<State, Input, Output>(
   const tell = ({ process, input, output }: Operation<Input, Output>): string =>
     `${model.describe(input, output)} (client ${process})`
   const state = stateAfter(model, startOf(model, window), order)
-  const so = state === undefined ? '' : `: then the key ${model.describeState(state)}`
+  const so = state === undefined ? '' : `, after which the key ${model.describeState(state)}`
   const start =
     order.length === 0
-      ? `At first the key ${model.describeState(startOf(model, window))}.`
-      : `${window.isAnyStart ? 'Whatever the key held before, one' : 'One'} order goes as far as any: ${tellAll(order, ', ')}${so}.`
-  const end = `But ${tell(blocked)} has no place in it before its return, nor in any other order.`
+      ? `Initially, the key ${model.describeState(startOf(model, window))}.`
+      : `${window.isAnyStart ? "Regardless of the key's earlier value, the" : 'The'} longest legal order is: ${tellAll(order, ', ')}${so}.`
+  const end = `But ${tell(blocked)} cannot be linearized before it returns, in this or any other order.`
   const minimal = !window.minimal
-    ? 'The window may not be the smallest: the steps ended before every smaller one was tried.'
+    ? 'The window may not be minimal: the step limit was reached before all smaller ones were tried.'
     : operations.length === 1
-      ? 'Nothing that the other operations did makes it legal.'
-      : `Had any one of these ${operations.length} not happened, there would be a legal order: ` +
-        `${tellAll(operations, '; ')}.`
+      ? 'No other operation can account for its result.'
+      : `Without any one of these ${operations.length} operations, there would be a legal order: ` + `${tellAll(operations, '; ')}.`
   return `${start} ${end} ${minimal}`
 }
 

@@ -84,9 +84,9 @@ export function parseHistory(text: string): HistoryEvent[] {
       event = parseJson(part.text, part.line) as HistoryEvent | null
     } catch (error) {
       if (error instanceof TextError) throw new HistoryError(error.message)
-      throw problem(`it is not JSON: ${(error as Error).message}`)
+      throw problem(`invalid JSON: ${(error as Error).message}`)
     }
-    if (typeof event !== 'object' || event === null) throw problem('it is not a JSON object')
+    if (typeof event !== 'object' || event === null) throw problem('expected a JSON object')
     if (!TYPES.includes(event.type)) throw problem('"type" must be invoke, ok, fail or info')
     if (!['number', 'string'].includes(typeof event.process)) {
       throw problem('"process" must be a number or a string')

@@ -14,7 +14,7 @@ const MOST_AROUND = 60
 /** It shows this many operations from before the window. */
 const BEFORE = 8
 
-const KINDS: readonly (readonly [kind: OperationKind, words: string])[] = Object.freeze([
+const KINDS: readonly (readonly [kind: OperationKind, label: string])[] = Object.freeze([
   ['read', 'read'],
   ['write', 'write'],
   ['cas', 'compare and swap'],
@@ -47,7 +47,7 @@ export function renderHtml<State, Input, Output>(
     `<header><h1>${escapeHtml(title)} <span class="verdict ${verdict}">${words}</span></h1>`,
     `<p>${counts(result)}, model <code>${escapeHtml(result.model.name)}</code></p></header>`,
     undecided.length > 0
-      ? `<p class="note">The steps ended before these keys had an answer: ${undecidedKeys}</p>`
+      ? `<p class="note">The step limit was reached before these keys were decided: ${undecidedKeys}</p>`
       : '',
     violations.length > 0 ? legend(result) : '',
     ...violations.map((violation, index) => section(result, violation, index + 1)),
@@ -68,7 +68,7 @@ function legend<State, Input, Output>({ model, violations }: CheckResult<State, 
     ...kinds,
     '<span><i class="swatch unknown"></i>outcome unknown</span>',
     '<span><i class="dot">1</i>the longest legal order</span>',
-    '<span><i class="dot bad">✗</i>has no place in it before its return</span>',
+    '<span><i class="dot bad">✗</i>cannot be linearized before it returns</span>',
     '</div>',
   ].join('')
 }
@@ -84,7 +84,7 @@ function section<State, Input, Output>(
   const context =
     window.context.length === 0
       ? ''
-      : '<p class="small">Faint: the setting, such as the write that a read saw.</p>'
+      : '<p class="small">Faded: context, such as the write that a read observed.</p>'
   const picture = renderSvg(model, {
     start: startOf(model, window),
     operations,
@@ -95,7 +95,7 @@ function section<State, Input, Output>(
   return [
     `<section><h2>${number}. Key <code>${escapeHtml(key)}</code></h2>`,
     `<p>${escapeHtml(explanation)}</p>`,
-    `<h3>The smallest window: ${operations.length} of ${history.length} operations</h3>`,
+    `<h3>Minimal window: ${operations.length} of ${history.length} operations</h3>`,
     `<div class="picture">${picture}</div>${context}`,
     around.length > operations.length ? surroundingsPicture(model, violation, around) : '',
     '</section>',
@@ -115,8 +115,8 @@ function surroundingsPicture<State, Input, Output>(
     blocked,
   })
   return [
-    `<details open><summary>In the history: ${around.length} of the key's ${history.length} operations, `,
-    `with the longest legal order of all of them (${order.length} operations)</summary>`,
+    `<details open><summary>Surrounding history: ${around.length} of the key's ${history.length} operations, `,
+    `with the longest legal order of the full history (${order.length} operations)</summary>`,
     `<div class="picture">${picture}</div></details>`,
   ].join('')
 }

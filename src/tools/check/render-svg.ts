@@ -130,7 +130,7 @@ function drawEnd(bar: Bar, x: number | undefined, y: number | undefined, height:
   const at = bar.right
   return [
     `<line class="end" x1="${at}" x2="${at}" y1="-8" y2="${height - 12}"/>`,
-    `<text class="end" x="${at}" y="-14">no order is left</text>`,
+    `<text class="end" x="${at}" y="-14">no legal order</text>`,
     ...(x === undefined
       ? []
       : [`<line class="search" x1="${round(x)}" y1="${y}" x2="${at}" y2="${pointY(bar)}"/>`]),
@@ -166,7 +166,7 @@ function pointY({ lane }: Bar): number {
 
 function times(operation: Operation): string {
   const start = operation.callTime ?? operation.call
-  if (isOpen(operation)) return `asked at ${round(start)}, outcome unknown`
+  if (isOpen(operation)) return `called at ${round(start)}, outcome unknown`
   return `from ${round(start)} to ${round(operation.returnTime ?? operation.return)}`
 }
 

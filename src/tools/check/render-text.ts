@@ -18,7 +18,7 @@ export function renderText<State, Input, Output>(result: CheckResult<State, Inpu
   }
   if (result.undecided.length > 0) {
     const keys = result.undecided.map((key) => JSON.stringify(key)).join(', ')
-    parts.push(`\nundecided, as the steps ended first: ${keys}\n`)
+    parts.push(`\nundecided (step limit reached): ${keys}\n`)
   }
   return parts.join('')
 }
@@ -30,7 +30,7 @@ function headline(result: CheckResult): string {
     case 'violation':
       return `NOT linearizable: ${plural(result.violations.length, 'violation')} (${counts(result)})`
     case 'undecided':
-      return `undecided: the steps ended before every key had an answer (${counts(result)})`
+      return `undecided: step limit reached before all keys were decided (${counts(result)})`
   }
 }
 
@@ -79,7 +79,7 @@ function timeline<State, Input, Output>(
     const cells = processes.map((process, column) => {
       const width = widths[column]!
       if (process === operation.process) {
-        const last = isEnd && operation === window.blocked ? '└ no order is left' : '└'
+        const last = isEnd && operation === window.blocked ? '└ no legal order' : '└'
         return (isEnd ? last : `┌ ${label(operation)}`).padEnd(width)
       }
       const others = running.get(process) ?? []
@@ -92,8 +92,8 @@ function timeline<State, Input, Output>(
   const legend = [
     operations.length < all.length ? `the last ${operations.length} of ${all.length} operations` : '',
     window.order.length > 0 ? '#1, #2: the longest legal order' : '',
-    '✗: has no place in it',
-    window.context.length > 0 ? '( ): the setting, such as the write that a read saw' : '',
+    '✗: cannot be linearized',
+    window.context.length > 0 ? '( ): context, such as the write that a read observed' : '',
     operations.some(({ output }) => output === undefined) ? '┆: outcome unknown' : '',
   ].filter((words) => words !== '')
   return [...lines.map((cells) => `  ${cells.join('  ').trimEnd()}\n`), `\n  ${legend.join('; ')}\n`].join('')

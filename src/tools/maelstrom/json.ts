@@ -20,10 +20,10 @@ const MAX_INTEGER = Number.MAX_SAFE_INTEGER
  * neighbouring ones apart.
  */
 export function canonicalJson(value: Json, depth = 0): string {
-  if (depth > MAX_DEPTH) throw new JsonError(`it is more than ${MAX_DEPTH} levels deep`)
+  if (depth > MAX_DEPTH) throw new JsonError(`nested more than ${MAX_DEPTH} levels deep`)
   if (typeof value === 'number') {
     if (Number.isInteger(value) && Math.abs(value) > MAX_INTEGER) {
-      throw new JsonError(`whole numbers beyond ${MAX_INTEGER} cannot be told from their neighbours`)
+      throw new JsonError(`integers beyond ${MAX_INTEGER} cannot be represented exactly`)
     }
     return JSON.stringify(value)
   }

@@ -115,9 +115,9 @@ async function openMemoryDirectory(nodeId: NodeId, members: readonly NodeId[]): 
     stateStore,
     newStateName: () => 'none',
     buildState: () =>
-      Promise.reject(new SnapshotError('a node in memory takes no snapshots', { resumable: false })),
-    replaceState: () => Promise.reject(new BrokenInvariantError('There is one state only')),
-    removeState: () => Promise.reject(new BrokenInvariantError('There is one state only')),
+      Promise.reject(new SnapshotError('an in-memory node cannot receive snapshots', { resumable: false })),
+    replaceState: () => Promise.reject(new BrokenInvariantError('An in-memory node has only one state store')),
+    removeState: () => Promise.reject(new BrokenInvariantError('An in-memory node has only one state store')),
     peerIncarnations: () => new Map(incarnations),
     async rememberPeer(id, incarnation) {
       incarnations.set(id, incarnation)

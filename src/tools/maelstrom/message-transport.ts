@@ -101,7 +101,7 @@ export class MessageTransport implements Transport {
         handler.connected(peer)
         this.#deliver(handler, id, frame)
       },
-      (error: unknown) => this.#options.logger.warn({ peer: id, err: error }, 'peer could not be admitted'),
+      (error: unknown) => this.#options.logger.warn({ peer: id, err: error }, 'failed to admit peer'),
     )
   }
 

@@ -121,17 +121,17 @@ export class MaelstromNode {
     const isKnown = type === FORWARD || isForStore(type)
     if (!isKnown) answer(errorBody(MaelstromError.NotSupported, `"${type}" is not supported`))
     else if (this.#joined === undefined) {
-      answer(errorBody(MaelstromError.TemporarilyUnavailable, 'this node is waiting for its init'))
+      answer(errorBody(MaelstromError.TemporarilyUnavailable, 'this node has not received init yet'))
     } else if (type === FORWARD) this.#joined.router.serve(body, answer)
     else this.#joined.router.submit(body, answer)
   }
 
   async #init({ node_id: id, node_ids: ids }: Body, answer: Answer): Promise<void> {
-    if (this.#joined !== undefined) throw new MalformedRequest('this node has already had its init')
-    if (typeof id !== 'string') throw new MalformedRequest('an init needs "node_id", a text')
+    if (this.#joined !== undefined) throw new MalformedRequest('this node is already initialized')
+    if (typeof id !== 'string') throw new MalformedRequest('init requires "node_id" to be a string')
     const members = Array.isArray(ids) ? ids.filter((each): each is string => typeof each === 'string') : []
     if (!members.includes(id))
-      throw new MalformedRequest('an init needs "node_ids", with this node among them')
+      throw new MalformedRequest('init requires "node_ids" to include this node')
     // Answers at once, because Maelstrom waits for this before it starts anything else.
     answer({ type: 'init_ok' })
     const { clock, logger, settings } = this.#parts
@@ -177,7 +177,7 @@ export async function runMaelstromNode({ input, output, ...parts }: MaelstromStr
       if (line.trim() === '') continue
       const envelope = parseEnvelope(line)
       if (envelope === undefined)
-        parts.logger.warn({ line: line.slice(0, 200) }, 'line ignored: it is not a message')
+        parts.logger.warn({ line: line.slice(0, 200) }, 'ignoring line that is not a valid message')
       else await node.receive(envelope)
     }
   })()

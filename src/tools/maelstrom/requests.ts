@@ -21,7 +21,7 @@ export function isForStore(type: string): boolean {
 
 /** Parses a request for the store. Throws a MalformedRequest. */
 export function parseStoreRequest(body: Body): StoreRequest {
-  if (!isForStore(body.type)) throw new MalformedRequest(`"${body.type}" is not a request for the store`)
+  if (!isForStore(body.type)) throw new MalformedRequest(`"${body.type}" is not a store request`)
   return REQUESTS[body.type]!(body)
 }
 
@@ -89,13 +89,13 @@ function casAnswer({ key, from }: Body, { succeeded, current }: CommandResult): 
 }
 
 function missing(key: Json | undefined): Body {
-  return errorBody(MaelstromError.KeyDoesNotExist, `the key ${JSON.stringify(key)} does not exist`)
+  return errorBody(MaelstromError.KeyDoesNotExist, `key ${JSON.stringify(key)} does not exist`)
 }
 
 /** The bytes of a required field. */
 function field(body: Body, name: string): Uint8Array {
   const value = body[name]
-  if (value === undefined) throw new MalformedRequest(`a ${body.type} needs "${name}"`)
+  if (value === undefined) throw new MalformedRequest(`${body.type} requires "${name}"`)
   return jsonBytes(name, value)
 }
 
@@ -121,7 +121,7 @@ type Lists = ReadonlyMap<string, readonly Json[]>
  */
 function transactionRequest({ txn }: Body): StoreRequest {
   if (!isTransaction(txn))
-    throw new MalformedRequest('a txn needs "txn", a list of ["r", key, null] and ["append", key, value]')
+    throw new MalformedRequest('txn requires "txn" to be a list of ["r", key, null] and ["append", key, value]')
   // Refuses it now if a part of it could not be stored.
   jsonBytes('txn', txn)
   return {
@@ -155,7 +155,7 @@ function attempt(
     write(store, commitOf(found, longer), reply, ({ succeeded }) => {
       if (succeeded) answer()
       else if (triesLeft > 1) attempt(store, txn, reads, reply, triesLeft - 1)
-      else reply.answer(errorBody(MaelstromError.TxnConflict, 'others changed its lists at every try'))
+      else reply.answer(errorBody(MaelstromError.TxnConflict, 'transaction aborted after repeated conflicts'))
     })
   })
 }

@@ -78,7 +78,7 @@ export class Router {
 
   /** Handles a request forwarded by another node. Answers that it does not lead if so. Throws a MalformedRequest. */
   serve({ request }: Body, done: (answer: Body) => void): void {
-    if (!isBody(request)) throw new MalformedRequest(`a ${FORWARD} needs "request"`)
+    if (!isBody(request)) throw new MalformedRequest(`${FORWARD} requires "request"`)
     const { store, reads } = this.#parts
     parseStoreRequest(request).execute(store, reads, {
       answer: (answer) => done({ type: FORWARDED, answer }),
@@ -135,7 +135,7 @@ export class Router {
     const { self, store, reads } = this.#parts
     const { role, leader } = this.#parts.status()
     if (call.tries >= MOST_TRIES) {
-      call.done(unavailable('the leader changed too often'))
+      call.done(unavailable('too many leader changes'))
     } else if (role === 'leader') {
       call.tries++
       call.request.execute(store, reads, {
@@ -170,7 +170,7 @@ export class Router {
   #hold(call: Call): void {
     const { clock } = this.#parts
     const left = call.deadline - clock.now()
-    const refusal = unavailable('no leader is known: an election is under way, or no majority is connected')
+    const refusal = unavailable('no leader: an election is in progress, or a majority is unreachable')
     if (left <= 0 || this.#closed) {
       call.done(refusal)
       return
@@ -194,6 +194,6 @@ function unavailable(text: string): Body {
 
 /** The answer for a request without a reply from the leader. A write may have happened; a read has no effect. */
 function unanswered({ request }: Call, leader: NodeId): Body {
-  const text = `the leader, ${leader}, did not answer`
+  const text = `leader ${leader} did not respond`
   return request.isRead ? unavailable(text) : errorBody(MaelstromError.Timeout, text)
 }

@@ -46,7 +46,7 @@ export const rangeRequest: Codec<ReadRequest> = converted<ReadRequest, ReadReque
   readRequest,
   (request) => request,
   (request) => {
-    if (request.keys.length > 0) throw new WireError('a read of a range has no keys')
+    if (request.keys.length > 0) throw new WireError('a range read cannot also have keys')
     return { ...request, range: request.range ?? { ...WHOLE_RANGE, from: NO_BYTES, to: undefined } }
   },
 )

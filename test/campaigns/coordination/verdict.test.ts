@@ -34,9 +34,9 @@ function broken(part: Partial<Seen>): string[] {
 }
 
 const WATCH = ['each watch delivers every change once, in order']
-const ONE_HOLDER = ['locks and the election have one holder at a time, with growing tokens']
+const ONE_HOLDER = ['locks and the election have one holder at a time, with increasing tokens']
 const TOKENS = ['tokens protect registers']
-const GO_ON = ['locks and the election go on when a holder dies']
+const GO_ON = ['locks and the election recover when a holder dies']
 
 describe('the verdict of the coordination campaign', () => {
   it('accepts what is right', () => assert.deepEqual(broken({}), []))
@@ -55,7 +55,7 @@ describe('the verdict of the coordination campaign', () => {
     assert.deepEqual(broken({ tenures: [tenure(0, 30, 1), tenure(2, 3, 2), tenure(9, 20, 3)] }), ONE_HOLDER)
     assert.deepEqual(broken({ tenures: [tenure(0, 10, 2), tenure(10, 20, 2)] }), ONE_HOLDER)
     assert.deepEqual(broken({ tenures: [tenure(0, 10), tenure(9, 20)] }), [
-      'each job is done by one at a time',
+      'each job has one worker at a time',
     ])
   })
 
@@ -71,7 +71,7 @@ describe('the verdict of the coordination campaign', () => {
   it('finds a lease that ended too early', () => {
     const tenures = [{ ...tenure(0, 500, 1, 'robbed'), taken: true }]
     const stalls = new Map([['robbed', [{ from: 200, until: 490 }]]])
-    assert.deepEqual(broken({ tenures }), ['leases live as long as somebody renews them'])
+    assert.deepEqual(broken({ tenures }), ['leases stay alive while they are renewed'])
     assert.deepEqual(broken({ tenures, stalls }), [])
   })
 

@@ -25,7 +25,7 @@ describe('a disk that fails', { skip }, () => {
   it('ENOSPC at the leader: 6, nothing acknowledged is lost, and the client goes on elsewhere', async () => {
     await using cluster = await TestCluster.start()
     const victim = await leaderUnder(cluster, failingSync('ENOSPC', 40))
-    await goesOnWithout(cluster, victim, 6, /no space is left/)
+    await goesOnWithout(cluster, victim, 6, /no space left on device\. Free up/)
   })
 
   it('EIO at the first start: 5, and the next start makes the directory anew', async () => {

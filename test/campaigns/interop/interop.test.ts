@@ -17,9 +17,9 @@ describe('gRPC’s test service', () => {
   })
 
   for (const { name, run } of grpcJsCases) {
-    it(`answers grpc-js on Balsa’s server: ${name}`, () => run(`127.0.0.1:${balsa.port}`))
+    it(`grpc-js client, Balsa server: ${name}`, () => run(`127.0.0.1:${balsa.port}`))
   }
   for (const { name, run } of balsaCases) {
-    it(`answers Balsa on grpc-js’ server: ${name}`, () => run(`127.0.0.1:${grpcJs.port}`))
+    it(`Balsa client, grpc-js server: ${name}`, () => run(`127.0.0.1:${grpcJs.port}`))
   }
 })

@@ -40,7 +40,7 @@ describe('balsa maelstrom', () => {
       output.map(({ body }) => body.type),
       ['init_ok'],
     )
-    assert.match(log, /not a message/)
+    assert.match(log, /not a valid message/)
   })
 
   it('ends when nothing was ever asked', async () => {

@@ -41,7 +41,7 @@ describe('transactions on lists', () => {
   })
 
   for (const reads of ['index', 'log'] as const) {
-    it(`lose nothing if they come at once, through any node, reads by ${reads}`, async () => {
+    it(`lose nothing when run concurrently through any node, with reads by ${reads}`, async () => {
       const nodes = new Nodes(3, reads)
       await nodes.start()
       const values = Array.from({ length: 9 }, (_, value) => value)

@@ -114,7 +114,7 @@ describe('a node alone', () => {
 
 describe('three nodes', () => {
   for (const reads of ['index', 'log'] as const) {
-    it(`answer through any of them, reads by ${reads}`, async () => {
+    it(`serve requests through any node, with reads by ${reads}`, async () => {
       const nodes = new Nodes(3, reads)
       await nodes.start()
       for (const [number, id] of nodes.ids.entries()) {

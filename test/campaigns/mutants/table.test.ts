@@ -61,7 +61,7 @@ describe('the table of mutants', () => {
   })
 
   for (const { name, edits } of MUTANTS) {
-    it(`${name} fits the source as it is`, () => {
+    it(`${name} applies to the current source`, () => {
       places.edit(edits)
     })
   }
@@ -117,9 +117,9 @@ describe('an edit', () => {
   })
 
   it('that has no place or several is refused, in words', () => {
-    assert.throws(() => source({ 'a.ts': 'if (old) return' }).edit([edit]), /nothing in src is like this/)
+    assert.throws(() => source({ 'a.ts': 'if (old) return' }).edit([edit]), /no longer matches anything in src/)
     const twice = 'if (old(term)) return\n'.repeat(2)
-    assert.throws(() => source({ 'a.ts': twice }).edit([edit]), /fits several times/)
+    assert.throws(() => source({ 'a.ts': twice }).edit([edit]), /matches more than once/)
     assert.throws(
       () => source({ 'a.ts': edit.find }).edit([{ ...edit, replace: edit.find }]),
       /changes nothing/,

@@ -372,15 +372,15 @@ describe('the ledger notices', () => {
     })
 
     it('one that is missing or another', () => {
-      assert.match(problem(2, second, deletion, other)!, /k of revision 2 is missing/)
-      assert.match(problem(3, second, other)!, /k of revision 4 is missing/)
-      assert.match(problem(4, deletion)!, /l of revision 5 is missing/)
-      assert.match(problem(4, { ...other, value: 'd' })!, /l of revision 5 is {/)
-      assert.match(problem(4, { ...other, createRevision: 2 })!, /l of revision 5 is {/)
+      assert.match(problem(2, second, deletion, other)!, /k at revision 2 is missing/)
+      assert.match(problem(3, second, other)!, /k at revision 4 is missing/)
+      assert.match(problem(4, deletion)!, /l at revision 5 is missing/)
+      assert.match(problem(4, { ...other, value: 'd' })!, /l at revision 5 is {/)
+      assert.match(problem(4, { ...other, createRevision: 2 })!, /l at revision 5 is {/)
     })
 
     it('a key that is back because its deletion was forgotten', () => {
-      assert.match(problem(5, first, other)!, /k is back: .* revision 2/)
+      assert.match(problem(5, first, other)!, /deleted key k reappeared: .* revision 2/)
     })
   })
 })

@@ -171,7 +171,7 @@ describe('the rules for locks notice', () => {
     [
       [
         'a second holder while the first counts on it',
-        /t3 .* gets it while t2 .* counts on it/,
+        /t3 .* acquired it while t2 .* still relies on it/,
         ({ lock, grant }) => {
           change(lock, 'work/2', 2, '')
           lock.granted(grant(2))
@@ -180,7 +180,7 @@ describe('the rules for locks notice', () => {
       ],
       [
         'a holder that is not told before its place goes',
-        /t2 .* still counts on it when its place is gone/,
+        /t2 .* still relies on it after its queue key was deleted/,
         ({ lock, grant }) => {
           change(lock, 'work/2', 2, '')
           lock.granted(grant(2))
@@ -189,7 +189,7 @@ describe('the rules for locks notice', () => {
       ],
       [
         'one who passes somebody in the queue',
-        /t3 .* has it before work\/2, who came first/,
+        /t3 .* acquired it ahead of work\/2, which was queued first/,
         ({ lock, grant }) => {
           change(lock, 'work/2', 2, '')
           change(lock, 'work/3', 3, '')
@@ -198,7 +198,7 @@ describe('the rules for locks notice', () => {
       ],
       [
         'a write of a former holder that counts',
-        /a write with the token 2 counts in the turn of 3/,
+        /a write with token 2 succeeded while token 3 held the lock/,
         ({ lock, grant }) => {
           change(lock, 'work/2', 2, '')
           change(lock, 'work/3', 3, '')
@@ -209,7 +209,7 @@ describe('the rules for locks notice', () => {
       ],
       [
         'a write of the holder that does not',
-        /a write of t2 .* is refused/,
+        /a write by t2 .* was refused/,
         ({ lock, grant }) => {
           change(lock, 'work/2', 2, '')
           lock.answered(grant(2), false)
@@ -217,7 +217,7 @@ describe('the rules for locks notice', () => {
       ],
       [
         'a token that is lower than that of a former holder',
-        /t2 .* is refused outside: there was 3 before/,
+        /t2 .* was rejected by the external store, which has seen token 3/,
         ({ lock, grant }) => {
           lock.writeOutside(grant(3, { signal: aborted }))
           lock.writeOutside(grant(2))
@@ -225,7 +225,7 @@ describe('the rules for locks notice', () => {
       ],
       [
         'a lock that is lost for nothing',
-        /t2 .* loses it, but its place is there/,
+        /t2 .* lost it, but its queue key still exists/,
         ({ lock, grant }) => {
           change(lock, 'work/2', 2, '')
           lock.deposed(grant(2, { signal: aborted }))

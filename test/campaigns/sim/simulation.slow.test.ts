@@ -25,7 +25,7 @@ const TRANSITIONS = [
   'leader → follower',
 ]
 
-describe(`${SEEDS} seeds with everything going wrong`, () => {
+describe(`${SEEDS} seeds with all faults enabled`, () => {
   const results: RunResult[] = []
   const totals = new Totals()
 

@@ -26,7 +26,7 @@ describe('a rolling upgrade', () => {
       world.node('n2').upgrade()
       calm.pass(5000)
       assert.deepEqual(levels(), [0, 0, 0])
-      assert.match(calm.done(demote())!, /older release .* runs on n3/)
+      assert.match(calm.done(demote())!, /n3 runs an older release /)
       const { revision } = calm.done(client.put('x', '2'))
       world.node('n3').upgrade()
       calm.pass(5000)

@@ -1,6 +1,6 @@
-// Stands in for `balsa serve`: listens at its client address and ends as a node does.
+// Stands in for `balsa serve`: listens on its client address and exits like a node.
 //   FAKE_FAIL=n2       n2 logs an error and exits with code 4
-//   FAKE_STUBBORN=n2   n2 does not end at SIGTERM
+//   FAKE_STUBBORN=n2   n2 ignores SIGTERM
 import { createServer } from 'node:net'
 
 const args = process.argv.slice(2)

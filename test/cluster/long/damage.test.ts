@@ -130,7 +130,7 @@ describe('a node with damaged data', () => {
     node.start()
     await toStop(cluster, node)
     assert.deepEqual(await node.ended, { code: 4, signal: null })
-    assert.match(node.log, /a majority contradicts it/)
+    assert.match(node.log, /a majority disagrees with it/)
     const second = await balsa(...recover, '--rebuild', '--yes')
     assert.equal(second.code, 0, second.out)
     node.start()
@@ -170,7 +170,7 @@ async function forge(node: TestNode, key: string, value: string): Promise<void> 
   }
   const { storeKey, row, position } = found!
   const meta = decodeMeta(store.get(META_KEY)!)
-  const hash = new SetHash(meta.presentHash)
+  const hash = new SetHash(meta.keysHash)
   const parts: Buffer[] = []
   for (const change = new RowReader(row); change.next();) {
     const isForged = change.position === position
@@ -187,7 +187,7 @@ async function forge(node: TestNode, key: string, value: string): Promise<void> 
   }
   await store.write([
     [storeKey, sealedRecord(storeKey, Buffer.concat(parts))],
-    [META_KEY, encodeMeta({ ...meta, presentHash: hash.value })],
+    [META_KEY, encodeMeta({ ...meta, keysHash: hash.value })],
   ])
   await store.close()
 }

@@ -100,8 +100,8 @@ describe('a standby', { timeout: 240_000 }, () => {
     const lease = await there.lease({ ttlMs: 8000 })
     const last = await there.put('a/held', '', { leaseId: lease.id })
     await fails(follow(standby, standby), /is this cluster/)
-    await fails(follow(source, standby), /has been written to/)
-    await fails(run(standby, 'follow', '--promote'), /follows no other/)
+    await fails(follow(source, standby), /has already been written to/)
+    await fails(run(standby, 'follow', '--promote'), /is not a standby/)
     await succeeds(follow(standby, source))
     await reaches(standby, last)
     await source.nodes[0]!.kill()
@@ -221,7 +221,7 @@ describe('a standby', { timeout: 240_000 }, () => {
       '--follow-user': 'west',
       '--follow-password-file': file,
     })
-    await fails(follow(standby, source), /password is wrong.*--follow-user/s)
+    await fails(follow(standby, source), /invalid user name or password.*--follow-user/s)
     await writeFile(file, 'sesame\n')
     await succeeds(follow(standby, source))
     await reaches(standby, last)

@@ -39,12 +39,12 @@ describe('members that change', () => {
     const leader = await cluster.leader()
     const [victim] = cluster.othersThan(leader.id)
     await victim!.kill()
-    await assert.rejects(client.changeMembers([{ action: 'replace', id: victim!.id }]), /has not come back/)
+    await assert.rejects(client.changeMembers([{ action: 'replace', id: victim!.id }]), /has not reconnected/)
     await rm(victim!.dataDir, { recursive: true })
     victim!.start()
     await cluster.until(
       'the leader to notice',
-      () => leader.log.includes('another data directory') || undefined,
+      () => leader.log.includes('a different data directory') || undefined,
     )
     await client.changeMembers([{ action: 'replace', id: victim!.id }])
     await cluster.until('it to vote again', () =>

@@ -37,7 +37,7 @@ describe('a cluster on this machine', () => {
       const founding = client()
       await founding.put('a', '1')
       for (const id of ['n1', 'n2', 'n3']) {
-        assert.match((await change('add')).stdout, /votes now/)
+        assert.match((await change('add')).stdout, /is now a voter/)
         assert.match((await change('remove', id)).stdout, /The cluster has 3 nodes/)
       }
       await founding.put('a', '2')

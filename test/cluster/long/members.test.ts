@@ -16,17 +16,17 @@ describe('members', () => {
     for (const node of [leader, witness!]) {
       await cluster.until(
         `${node.id} to refuse`,
-        () => new RegExp(`${victim!.id} has another data directory`).test(node.log) || undefined,
+        () => new RegExp(`${victim!.id} has a different data directory`).test(node.log) || undefined,
       )
     }
     await cluster.until(
       'the wiped node to be told',
-      () => victim!.log.includes('has another data directory') || undefined,
+      () => victim!.log.includes('has a different data directory') || undefined,
     )
     await client.put('a', '2')
     const own = (await cluster.statuses()).find(({ id }) => id === victim!.id)
     assert.equal(own?.lastIndex, 0, 'nothing is replicated to it')
-    assert.match(own.health, /another data directory/)
+    assert.match(own.health, /a different data directory/)
   })
 
   it('remembers an incarnation over restarts of those who saw it', async () => {
@@ -40,7 +40,7 @@ describe('members', () => {
     for (const node of others) {
       await cluster.until(
         `${node.id} to refuse`,
-        () => node.log.includes('another data directory') || undefined,
+        () => node.log.includes('a different data directory') || undefined,
       )
     }
     assert.equal((await cluster.client({ nodes: others }).get('a'))?.text(), '1')
@@ -57,7 +57,7 @@ describe('members', () => {
       return members.some(({ id, connected }) => id === victim!.id && !connected)
     })
     const removal = [{ action: 'remove', id: other!.id }] as const
-    await assert.rejects(client.changeMembers(removal), /endanger .* which is no majority/)
+    await assert.rejects(client.changeMembers(removal), /endanger .* which is not a majority/)
     const peerAddress = '127.0.0.1:1'
     await assert.rejects(
       client.changeMembers([{ action: 'voter', id: 'n4', peerAddress }], { force: true }),
@@ -66,7 +66,7 @@ describe('members', () => {
     await client.changeMembers([{ action: 'learner', id: 'n4', peerAddress }])
     await assert.rejects(
       client.changeMembers([{ action: 'learner', id: 'n5', peerAddress: '127.0.0.1:2' }]),
-      /n4 was added before and is not connected/,
+      /n4 was added earlier and is not connected/,
     )
     await assert.rejects(client.changeMembers([{ action: 'voter', id: 'n4' }]), /n4 is not connected/)
     await client.changeMembers([{ action: 'remove', id: victim!.id }])

@@ -17,7 +17,7 @@ describe('a cluster that has lost its majority for ever', () => {
     assert.equal(told.exitCode, 0, told.errors)
     assert.match(
       told.text,
-      /last entry is of term \d+ and has index \d+.*greatest term.*--force-new-cluster --yes/s,
+      /last entry has term \d+ and index \d+.*highest term.*--force-new-cluster --yes/s,
     )
     const done = await balsa(...force, '--yes')
     assert.equal(done.exitCode, 0, done.errors)

@@ -9,7 +9,7 @@ const KiB = 1024
 const FLAGS = { '--checkpoint-interval-ms': '100', '--log-keep-bytes': '16KiB', '--log-tail-bytes': '16KiB' }
 
 const SENDING = /sending a snapshot to (n\d)/
-const IN_FORCE = /replaced the state by that of a snapshot/
+const IN_FORCE = /replaced the state with a snapshot/
 
 /** Fills the store, `away` being down, until no log goes back to what it has. Resolves to the other follower. */
 async function leaveBehind(cluster: TestCluster, away: TestNode, keys: number): Promise<void> {

@@ -201,7 +201,7 @@ describe('traces', () => {
     ] as const) {
       process.env[name] = value
       assert.equal(await start(), undefined)
-      assert.equal(log.includes(`traces are off: set ${name}`), warns)
+      assert.equal(log.includes(`tracing disabled: set ${name}`), warns)
       process.env[name] = ''
     }
   })

@@ -59,7 +59,7 @@ class Twin {
 
   check(): void {
     const { replaced } = this
-    for (const { number, ...line } of this.lines) assert.deepEqual(replaced.line(number), line)
+    for (const { number, ...line } of this.lines) assert.deepEqual(replaced.record(number), line)
     for (const cell of new Set([...this.lines.map((line) => line.cell), ...this.newest.keys()])) {
       assert.deepEqual(
         this.chain(cell).map((line) => [replaced.revision(line), replaced.place(line)]),
@@ -121,7 +121,7 @@ describe('what was replaced', () => {
     twin.revision = 2 ** 45
     for (let i = 0; i < 2 * PIECE; i++) twin.push(1 + (i % 5000), i, true)
     const { number } = twin.lines.at(-1)!
-    assert.equal(twin.replaced.line(number).revision, 2 ** 45 + 2 * PIECE)
+    assert.equal(twin.replaced.record(number).revision, 2 ** 45 + 2 * PIECE)
     assert.equal(
       twin.replaced.revision(twin.newest.get(1)!),
       twin.lines.findLast((line) => line.cell === 1)!.revision,

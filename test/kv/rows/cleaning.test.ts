@@ -132,8 +132,8 @@ describe('cleaning', () => {
 
   describe('keeps a deletion on guard', () => {
     /** A key that was deleted, while a row that stays has its older value. The deletion is in a row of its own. */
-    async function deleted(guards: number): Promise<Replica> {
-      const replica = await Replica.create({}, { ...tuning, guards })
+    async function deleted(maxTombstones: number): Promise<Replica> {
+      const replica = await Replica.create({}, { ...tuning, maxTombstones })
       for (const key of ['gone', 'a', 'b', 'c']) replica.put(key, 'old')
       replica.delete('gone')
       for (const key of ['x', 'y', 'z']) replica.put(key, 'old')
@@ -190,7 +190,7 @@ describe('cleaning', () => {
     })
 
     it('until older values are gone from rows that are not nearly empty, too', async () => {
-      const replica = await Replica.create({}, { rowChanges: 8, guards: 0 })
+      const replica = await Replica.create({}, { rowChanges: 8, maxTombstones: 0 })
       const gone = ['1', '2', '3', '4', '5', '6']
       for (const key of ['1', '2', '3', '4', 'a', 'b', 'c', 'd', '5', '6']) replica.put(key, 'old')
       for (const key of gone) replica.delete(key)
@@ -308,7 +308,7 @@ describe('cleaning', () => {
   })
 
   it('keeps the space within about twice of what is kept', async () => {
-    const replica = await Replica.create({}, { cacheBytes: 0, guards: 10 })
+    const replica = await Replica.create({}, { cacheBytes: 0, maxTombstones: 10 })
     const { machine, store } = replica
     let seed = 5
     const random = (below: number): number => {

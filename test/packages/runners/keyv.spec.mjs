@@ -59,7 +59,7 @@ describe.each([
 it('refuses a second Keyv 5 on one adapter, but not a second Keyv 6', () => {
   const [five, six] = [new KeyvBalsa(client), new KeyvBalsa(client)]
   new Keyv({ store: five, namespace: 'a' }).namespace = 'renamed'
-  expect(() => new Keyv({ store: five, namespace: 'b' })).toThrow(/its own/)
+  expect(() => new Keyv({ store: five, namespace: 'b' })).toThrow(/for each Keyv/)
   for (const namespace of ['a', 'b']) new Keyv6({ store: six, namespace })
 })
 
@@ -69,12 +69,12 @@ it('refuses to clear an adapter that a second Keyv 5 has taken over', async () =
   await first.set('key', 1)
   const second = new Keyv({ store, namespace: 'b' })
   await second.set('key', 2)
-  await expect(store.clear()).rejects.toThrow(/its own/)
+  await expect(store.clear()).rejects.toThrow(/for each Keyv/)
   expect(await second.get('key')).toBe(2)
 })
 
 it('refuses wrong arguments', () => {
-  expect(() => new KeyvBalsa(cluster.endpoints)).toThrow(/needs a client/)
-  expect(() => new KeyvBalsa(client, { prefix: '' })).toThrow(/not empty/)
+  expect(() => new KeyvBalsa(cluster.endpoints)).toThrow(/requires a client/)
+  expect(() => new KeyvBalsa(client, { prefix: '' })).toThrow(/non-empty/)
   expect(() => new KeyvBalsa(client, { ttl: 1 })).toThrow(/unknown option ttl/)
 })

@@ -111,30 +111,30 @@ describe('HPACK', () => {
     ]
     const decoder = new HeaderDecoder()
     const block = encodeHeaders(fields)
-    assert.deepEqual(decoder.decode(block, 0, block.length, 16_384), { fields, isCut: false })
+    assert.deepEqual(decoder.decode(block, 0, block.length, 16_384), { fields, isTruncated: false })
     assert.equal(decoder.changes, 0)
   })
 
   it('refuses what is no header block', () => {
     const cases: [block: string, words: RegExp][] = [
-      ['80', /no field 0/],
-      ['be', /no field 62/],
-      ['ff', /cut off/],
-      ['40', /cut off/],
-      ['4001', /cut off/],
-      ['400161', /cut off/],
-      ['4001610561', /cut off/],
-      ['823fe101', /changes after a field/],
-      ['3fe21f', /larger than allowed/],
-      [`3f${'ff'.repeat(5)}00`, /too large/],
+      ['80', /invalid field index 0/],
+      ['be', /invalid field index 62/],
+      ['ff', /unexpected end of block/],
+      ['40', /unexpected end of block/],
+      ['4001', /unexpected end of block/],
+      ['400161', /unexpected end of block/],
+      ['4001610561', /unexpected end of block/],
+      ['823fe101', /size update after a field/],
+      ['3fe21f', /exceeds the limit/],
+      [`3f${'ff'.repeat(5)}00`, /integer overflow/],
       // Beyond 146 bytes of nothing the next digit would count infinitely much.
-      [`3f${'80'.repeat(200)}00`, /too large/],
-      [`ff${'80'.repeat(200)}00`, /too large/],
-      [`007f${'80'.repeat(200)}00`, /too large/],
+      [`3f${'80'.repeat(200)}00`, /integer overflow/],
+      [`ff${'80'.repeat(200)}00`, /integer overflow/],
+      [`007f${'80'.repeat(200)}00`, /integer overflow/],
       // Huffman: the end of a string as a character, padding of eight bits, and of zeros.
-      ['000161 84ffffffff', /not encoded/],
-      ['000161 821fff', /not encoded/],
-      ['000161 8118', /not encoded/],
+      ['000161 84ffffffff', /invalid Huffman encoding/],
+      ['000161 821fff', /invalid Huffman encoding/],
+      ['000161 8118', /invalid Huffman encoding/],
     ]
     for (const [block, words] of cases) {
       assert.throws(

@@ -71,7 +71,7 @@ describe('a server of HTTP/2 holds a client', () => {
       assert.ok(sent > 5 && sent <= most, `${sent} parts`)
       assert.equal(
         parts.goodbye,
-        'EnhanceYourCalm: headers of more than 10000 bytes are not read to their end',
+        'EnhanceYourCalm: header block exceeds 10000 bytes',
       )
     }
   })
@@ -166,7 +166,7 @@ describe('a server of HTTP/2 holds a client', () => {
     assert.ok(sent > 50 && sent < 70, `${sent} pings`)
     accepted.socket.unstick()
     await turn()
-    assert.equal(accepted.goodbye, 'EnhanceYourCalm: the answers are not read')
+    assert.equal(accepted.goodbye, 'EnhanceYourCalm: too many unread responses')
   })
 
   it('to HTTP/2, from the first byte', () => {
@@ -267,7 +267,7 @@ describe('a header block that came before', () => {
     assert.equal(accepted.streams[4]!.request.get('x'), '2')
     // A table that was emptied knows no such field.
     accepted.receive(request(11, Buffer.concat([Buffer.of(0x20), REQUEST])), request(13, block))
-    assert.match(accepted.goodbye!, /^CompressionError: .*there is no field 62/)
+    assert.match(accepted.goodbye!, /^CompressionError: .*invalid field index 62/)
   })
 
   it('is known on its own connection only', () => {

@@ -57,7 +57,7 @@ describe('the certificates of a port', () => {
     assert.equal(nameIn(credentials), 'CN=new')
     await check()
     assert.equal(renewals, 1)
-    assert.deepEqual(logged, ['the new certificate in --tls-cert is in use'])
+    assert.deepEqual(logged, ['loaded the new certificate in --tls-cert'])
   })
 
   it('stay in use while the new files are wrong', async () => {
@@ -66,7 +66,7 @@ describe('the certificates of a port', () => {
     await writeFile(files.cert, 'nonsense')
     for (let i = 0; i < 4; i++) await check()
     assert.equal(nameIn(credentials), 'CN=good')
-    assert.deepEqual(logged, ['the new files of --tls-cert are wrong; the old ones stay in use'])
+    assert.deepEqual(logged, ['the new files for --tls-cert are invalid; keeping the old ones'])
     await rm(files.key)
     for (let i = 0; i < 3; i++) await check()
     assert.equal(nameIn(credentials), 'CN=good')
@@ -78,7 +78,7 @@ describe('the certificates of a port', () => {
   it('are warned of two weeks before they expire, once a day', async () => {
     const { credentials } = await load('soon', 13.5)
     assert.match(credentials.warning!, /^the certificate in --tls-cert expires on .*, in 13 days: renew it$/)
-    assert.match((await load('late', -2)).credentials.warning!, /has expired on/)
+    assert.match((await load('late', -2)).credentials.warning!, /expired on/)
     assert.equal((await load('fresh', 15)).credentials.warning, undefined)
     assert.equal(logged.length, 2)
     await check()
@@ -122,21 +122,21 @@ describe('the certificates of a port', () => {
     await writeFile(files.ca, authority.ca + other.replace('MII', 'XXX'))
     for (let i = 0; i < 3; i++) await check()
     assert.equal(credentials.options.ca?.length, 2)
-    assert.equal(logged.at(-1), 'the new files of --tls-cert are wrong; the old ones stay in use')
+    assert.equal(logged.at(-1), 'the new files for --tls-cert are invalid; keeping the old ones')
   })
 
   it('are refused at the start if something is wrong with them', async () => {
     const [one, other] = [await authority.issue('one'), await authority.issue('other')]
     const wrong: [string, Partial<Record<'cert' | 'key' | 'ca', string>>, RegExp][] = [
-      ['a', { key: other.key }, /^--tls-key .*a-key\.pem is not the key of the certificate in --tls-cert/],
-      ['b', { cert: one.key }, /^--tls-cert .* is not a certificate in PEM form/],
-      ['c', { key: one.cert }, /^--tls-key .* is not a private key without a password in PEM form/],
-      ['d', { ca: '' }, /^--tls-ca .* is not a certificate in PEM form/],
-      ['e', await authority.issue('ann', { use: 'client' }), /^--tls-cert .* is not meant for servers/],
+      ['a', { key: other.key }, /^--tls-key .*a-key\.pem does not match the certificate in --tls-cert/],
+      ['b', { cert: one.key }, /^--tls-cert .* is not a certificate in PEM format/],
+      ['c', { key: one.cert }, /^--tls-key .* is not a private key without a password in PEM format/],
+      ['d', { ca: '' }, /^--tls-ca .* is not a certificate in PEM format/],
+      ['e', await authority.issue('ann', { use: 'client' }), /^--tls-cert .* is not valid for servers/],
       [
         'f',
         { ca: authority.ca.slice(0, -30) },
-        /^--tls-ca .*its block has no line -----END CERTIFICATE-----/,
+        /^--tls-ca .*its block has no -----END CERTIFICATE----- line/,
       ],
     ]
     for (const [name, { ca = authority.ca, ...pair }, message] of wrong) {
@@ -145,7 +145,7 @@ describe('the certificates of a port', () => {
       await assert.rejects(loading, { name: 'ConfigurationError', message })
     }
     const missing = { flags: '--peer-tls', cert: join(folder, 'none'), key: 'none', ca: undefined }
-    const message = /^--peer-tls-cert cannot be read: ENOENT/
+    const message = /^cannot read --peer-tls-cert: ENOENT/
     await assert.rejects(Credentials.load(missing, { clock, logger }), { message })
   })
 })

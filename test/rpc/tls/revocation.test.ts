@@ -85,7 +85,7 @@ describe('a list of revoked certificates', () => {
   it('keeps out clients that are in it, and closes their connections when a new one comes', async () => {
     const { credentials, crl } = await load('server', await authority.list([bob]))
     const address = await serve(credentials)
-    assert.match(await answerTo(address, bob), /refused: it was revoked \(CERT_REVOKED\)$/)
+    assert.match(await answerTo(address, bob), /rejected: it was revoked \(CERT_REVOKED\)$/)
     const [one, other] = [ann, await authority.issue('carol')].map((pair) =>
       dialTls({ ca: authority.ca, ...pair }),
     )
@@ -110,7 +110,7 @@ describe('a list of revoked certificates', () => {
     const [end] = (await greeted(address, credentials)).ends
     assert.match(
       typeof end === 'object' ? end.details : '',
-      /server's certificate is refused: it was revoked/,
+      /server certificate was rejected: it was revoked/,
     )
   })
 
@@ -118,13 +118,13 @@ describe('a list of revoked certificates', () => {
     const { credentials } = await load('late', await authority.list([], -0.01))
     assert.match(
       await answerTo(await serve(credentials), ann),
-      /the list of revoked certificates has expired/,
+      /the revocation list has expired/,
     )
-    assert.match(credentials.warning!, /^the list in --tls-crl, without which all .* refused, has expired on/)
+    assert.match(credentials.warning!, /^the revocation list in --tls-crl, without which all .* rejected, expired on/)
     // A list that is made every day has a few hours left at any time. That is no reason to warn.
     assert.equal((await load('daily', await authority.list([], 0.9))).credentials.warning, undefined)
     const soon = await load('soon', await authority.list([], 0.005))
-    assert.match(soon.credentials.warning!, /^the list in --tls-crl, .* expires on .*, in 0 days: renew it$/)
+    assert.match(soon.credentials.warning!, /^the revocation list in --tls-crl, .* expires on .*, in 0 days: renew it$/)
   })
 
   it('is needed of each authority that is trusted', async () => {
@@ -134,7 +134,7 @@ describe('a list of revoked certificates', () => {
     await assert.rejects(load('one', own, server, both), {
       name: 'ConfigurationError',
       message:
-        /^--tls-crl .*one\.crl has no list of the authority CN=Balsa authority .*, which is in --tls-ca/,
+        /^--tls-crl .*one\.crl has no revocation list for the authority CN=Balsa authority .*, which is in --tls-ca/,
     })
     const { credentials } = await load('both', own + foreign, server, both)
     const address = await serve(credentials)
@@ -142,7 +142,7 @@ describe('a list of revoked certificates', () => {
     assert.match(await answerTo(address, bob), /it was revoked/)
     await assert.rejects(
       load('none', 'nonsense'),
-      /is not a list of revoked certificates in PEM form: it has no line/,
+      /is not a revocation list in PEM format: it has no -----BEGIN/,
     )
   })
 

@@ -53,7 +53,7 @@ export class ArchiveChecks {
       mayHaveGap: false,
     }
     if (folder.cluster !== cluster)
-      cluster.broken('archives', `it takes the folder of ${folder.cluster.label}`)
+      cluster.broken('archives', `it uses the archive directory of ${folder.cluster.label}`)
     this.#folders.set(name, folder)
     return folder
   }
@@ -130,7 +130,7 @@ export class ArchiveChecks {
     const { revision } = step.state
     const [gap] = await timeline.gaps()
     if (gap !== undefined && !folder.mayHaveGap)
-      return `the archive lacks revisions ${gap.first} to ${gap.last}`
+      return `the archive is missing revisions ${gap.first} to ${gap.last}`
     if (reachOf(timeline.catalog, timeline.catalog.bases.at(-1)!.revision) < revision)
       return `the archive has ${timeline.extent}, but not ${revision}`
     const state = await rebuild(timeline.archive, timeline.atRevision(revision))

@@ -95,7 +95,7 @@ export class LineageChecks {
       const write = this.#writes.get(value)
       if (write === undefined) continue
       if (write.after !== undefined && !this.#mayMove(write.after, cluster))
-        cluster.broken('clients move forward', `it takes ${value} from a client of ${write.after.label}`)
+        cluster.broken('clients move forward', `it accepted ${value} from a client of ${write.after.label}`)
       if (after.isIdentified && !this.#world.isEtcd(cluster.site)) write.appliedBy = cluster
     }
   }
@@ -107,7 +107,7 @@ export class LineageChecks {
     this.#ids.set(cluster, (this.#ids.get(cluster) ?? new Set<string>()).add(name))
     if (!isIdentified) return
     this.#world.count(`clients: ${kind} ids`)
-    if (earlier !== undefined) cluster.broken('unique ids', `${name} was issued before, by ${earlier.label}`)
+    if (earlier !== undefined) cluster.broken('unique ids', `${name} was already issued by ${earlier.label}`)
   }
 
   /**

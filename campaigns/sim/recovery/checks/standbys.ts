@@ -71,7 +71,7 @@ export class StandbyChecks {
       for (const source of continuing) if (kept || standby.parents.size === 0) standby.parents.add(source)
       return undefined
     }
-    if (isStopped(before)) standby.broken('standbys', 'it changes although it has stopped')
+    if (isStopped(before)) standby.broken('standbys', 'it changed after it had stopped')
     const allowed = mayDiscard ? [...known.sources] : continuing
     const source = allowed.findLast(({ history, revision }) =>
       isComplete ? history.has(state, prefix) : revision >= state.revision,
@@ -120,7 +120,7 @@ export class StandbyChecks {
     )
     this.#world.count(differs ? 'standby: stops, source differs' : 'standby: stops, no proof')
     if (!differs && !cannotTell)
-      standby.broken('standbys', `it stops for no reason: ${standby.step!.mirroring.following!.stopped}`)
+      standby.broken('standbys', `it stopped without a valid reason: ${standby.step!.mirroring.following!.stopped}`)
   }
 
   /** True if a cluster can show that it continues another. The backup of an older release's standby does not name its source. */

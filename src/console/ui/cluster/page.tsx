@@ -16,38 +16,38 @@ import { type Seen, useCluster } from './use-cluster.ts'
 
 /** The page Cluster: the nodes, their health and their load. */
 export function ClusterPage() {
-  const { seen, error } = useCluster()
-  const isLost = seen !== undefined && error?.code === 'DISCONNECTED'
+  const { overview, error } = useCluster()
+  const isLost = overview !== undefined && error?.code === 'DISCONNECTED'
   return (
     <div class="cluster">
       <h1>Cluster</h1>
-      {isLost ? <Lost seen={seen} /> : <Problem error={error} />}
-      {seen && !error && <Summary seen={seen} />}
-      {seen && (
+      {isLost ? <Lost overview={overview} /> : <Problem error={error} />}
+      {overview && !error && <Summary overview={overview} />}
+      {overview && (
         <div class={error && 'cluster-stale'}>
           <div class="cluster-nodes">
-            {seen.nodes.map((node, index) => (
-              <NodeCard key={node.id} {...{ node, index, seen }} />
+            {overview.nodes.map((node, index) => (
+              <NodeCard key={node.id} {...{ node, index, overview }} />
             ))}
           </div>
-          <Plots seen={seen} />
+          <Plots overview={overview} />
         </div>
       )}
     </div>
   )
 }
 
-function Summary({ seen }: { readonly seen: Seen }) {
-  const leader = seen.nodes.find(({ id, reachable }) => id === seen.leader && reachable)
-  const tone = seen.problems.length === 0 ? 'good' : 'warn'
+function Summary({ overview }: { readonly overview: Seen }) {
+  const leader = overview.nodes.find(({ id, reachable }) => id === overview.leader && reachable)
+  const tone = overview.problems.length === 0 ? 'good' : 'warn'
   // The problems of a node are on its card.
-  const problems = seen.problems.filter(({ node }) => node === undefined)
+  const problems = overview.problems.filter(({ node }) => node === undefined)
   return (
     <div role="status">
       <p class={`notice ${leader ? tone : 'bad'}`}>
-        {seen.leader && !leader
-          ? `${seen.leader}, the leader of term ${seen.term}, does not answer.`
-          : summaryOf(seen)}
+        {overview.leader && !leader
+          ? `${overview.leader}, the leader in term ${overview.term}, is not responding.`
+          : summaryOf(overview)}
       </p>
       {problems.map(({ message }) => (
         <p class="notice bad">{message}</p>
@@ -56,13 +56,13 @@ function Summary({ seen }: { readonly seen: Seen }) {
   )
 }
 
-function Lost({ seen: { self, nodes, at } }: { readonly seen: Seen }) {
+function Lost({ overview: { self, nodes, at } }: { readonly overview: Seen }) {
   const others = nodes.filter(({ id, clientAddress }) => id !== self && clientAddress !== '')
   return (
     <p class="notice bad cluster-lost" role="alert">
-      <strong>{self}, which serves this page, does not answer.</strong> Below is what it saw at{' '}
+      <strong>{self}, which serves this page, is not responding.</strong> Showing data as of{' '}
       {new Date(at).toLocaleTimeString()}. Reconnecting…
-      {others.length > 0 && ' Or open the console of another node:'}
+      {others.length > 0 && ' Or open the console on another node:'}
       {others.map(({ id, clientAddress }) => (
         <a href={`${location.protocol}//${clientAddress}/console`}>{id}</a>
       ))}
@@ -73,19 +73,19 @@ function Lost({ seen: { self, nodes, at } }: { readonly seen: Seen }) {
 function NodeCard({
   node,
   index,
-  seen,
+  overview,
 }: {
   readonly node: NodeOverview
   readonly index: number
-  readonly seen: Seen
+  readonly overview: Seen
 }) {
   const { id, details, lag } = node
   const condition = conditionOf(node)
   const tone = condition === 'serving' ? 'good' : condition === 'connected' ? 'warn' : 'bad'
-  const problems = seen.problems.filter((problem) => problem.node === id)
-  const leads = id === seen.leader && node.reachable
+  const problems = overview.problems.filter((problem) => problem.node === id)
+  const leads = id === overview.leader && node.reachable
   const role = leads ? 'leader' : node.isLearner ? 'learner' : details?.role.replace('preC', 'pre-c')
-  const figure = (name: Figure) => formatFigure(name, figureOf(seen.samples.get(id)?.at(-1), name))
+  const figure = (name: Figure) => formatFigure(name, figureOf(overview.samples.get(id)?.at(-1), name))
   const disk = details?.disk
   const facts = {
     ...((details || lag !== undefined) && {
@@ -110,7 +110,7 @@ function NodeCard({
       </header>
       <p class="muted">
         {node.clientAddress}
-        {id === seen.self && ' · serves this page'}
+        {id === overview.self && ' · serving this page'}
       </p>
       {problems.map(({ kind, message }) => (
         <p class={`notice ${kind === 'certificate' ? 'warn' : tone}`}>{message}</p>

@@ -4,13 +4,13 @@ import type { Sample } from '../../cluster/messages.ts'
 import type { Seen } from './use-cluster.ts'
 
 const TITLES: Readonly<Record<Figure, string>> = Object.freeze({
-  readsPerSecond: 'Reads a second',
-  writesPerSecond: 'Writes a second',
+  readsPerSecond: 'Reads per second',
+  writesPerSecond: 'Writes per second',
   requestP50Micros: 'Request latency, median',
   requestP99Micros: 'Request latency, p99',
-  failuresPerSecond: 'Failures a second',
+  failuresPerSecond: 'Failures per second',
   syncP99Micros: 'Log sync, p99',
-  millicores: 'Processor',
+  millicores: 'CPU',
   memoryBytes: 'Memory',
 })
 
@@ -23,23 +23,23 @@ const GAP_MS = 3500
 const STYLES = 7
 
 /** Plots each figure with a line for each node. Pointing at a moment shows its values in all plots. */
-export function Plots({ seen }: { readonly seen: Seen }) {
+export function Plots({ overview }: { readonly overview: Seen }) {
   // The plots of a new cluster would be nearly empty over five minutes.
   const [spanMs, setSpanMs] = useState(() =>
-    [...seen.samples.values()].some(([first]) => first && seen.at - first.at > 2 * MINUTE_MS)
+    [...overview.samples.values()].some(([first]) => first && overview.at - first.at > 2 * MINUTE_MS)
       ? ACTIVITY_KEPT_MS
       : MINUTE_MS,
   )
-  const [pointedAgeMs, point] = useState<number>()
+  const [hoverAgeMs, onHover] = useState<number>()
   return (
     <>
       <div class="cluster-activity">
         <h2>Activity</h2>
-        {pointedAgeMs !== undefined && (
-          <span class="muted">at {new Date(seen.at - pointedAgeMs).toLocaleTimeString()}</span>
+        {hoverAgeMs !== undefined && (
+          <span class="muted">at {new Date(overview.at - hoverAgeMs).toLocaleTimeString()}</span>
         )}
         <select
-          aria-label="Time span"
+          aria-label='Time range'
           value={spanMs}
           onChange={(event) => setSpanMs(Number(event.currentTarget.value))}
         >
@@ -49,7 +49,7 @@ export function Plots({ seen }: { readonly seen: Seen }) {
       </div>
       <div class="cluster-plots">
         {(Object.keys(TITLES) as Figure[]).map((figure) => (
-          <Plot {...{ figure, seen, spanMs, pointedAgeMs, point }} />
+          <Plot {...{ figure, overview, spanMs, hoverAgeMs, onHover }} />
         ))}
       </div>
     </>
@@ -71,48 +71,48 @@ function lineClass(index: number): string {
 
 interface PlotProps {
   readonly figure: Figure
-  readonly seen: Seen
+  readonly overview: Seen
   readonly spanMs: number
-  readonly pointedAgeMs: number | undefined
-  readonly point: (ageMs: number | undefined) => void
+  readonly hoverAgeMs: number | undefined
+  readonly onHover: (ageMs: number | undefined) => void
 }
 
-function Plot({ figure, seen, spanMs, pointedAgeMs, point }: PlotProps) {
-  const series = [...seen.samples].map(([id, all]) => ({
+function Plot({ figure, overview, spanMs, hoverAgeMs, onHover }: PlotProps) {
+  const series = [...overview.samples].map(([id, all]) => ({
     id,
-    samples: all.filter((sample) => sample.at >= seen.at - spanMs && figureOf(sample, figure) !== undefined),
+    samples: all.filter((sample) => sample.at >= overview.at - spanMs && figureOf(sample, figure) !== undefined),
   }))
   const values = series.flatMap(({ samples }) => samples.map((sample) => sample[figure]))
   const peak = values.length === 0 ? undefined : Math.max(...values)
   const top = peak === undefined ? undefined : axisEnd(peak, figure)
-  const x = (at: number) => (100 - (100 * (seen.at - at)) / spanMs).toFixed(2)
+  const x = (at: number) => (100 - (100 * (overview.at - at)) / spanMs).toFixed(2)
   const step = (sample: Sample, i: number, all: readonly Sample[]): string => {
     const place = `${x(sample.at)} ${(100 - (100 * sample[figure]) / top!).toFixed(1)}`
     return i > 0 && sample.at - all[i - 1]!.at < GAP_MS ? `L${place}` : `M${place}h0`
   }
-  const shownAt = seen.at - (pointedAgeMs ?? 0)
+  const shownAt = overview.at - (hoverAgeMs ?? 0)
   const shown = (samples: readonly Sample[]) =>
     samples.findLast(({ at }) => at <= shownAt && shownAt - at < GAP_MS)
   return (
     <div class="card cluster-plot">
       <h3>{TITLES[figure]}</h3>
-      <div class="cluster-axis">{top === undefined ? 'Nothing was timed' : formatFigure(figure, top)}</div>
+      <div class="cluster-axis">{top === undefined ? 'No data' : formatFigure(figure, top)}</div>
       <svg
         viewBox="0 0 100 100"
         preserveAspectRatio="none"
         role="img"
-        aria-label={`${TITLES[figure]}: ${peak === undefined ? 'no data' : `at most ${formatFigure(figure, peak)}`}`}
+        aria-label={`${TITLES[figure]}: ${peak === undefined ? 'no data' : `peak ${formatFigure(figure, peak)}`}`}
         onPointerMove={({ clientX, currentTarget }) => {
           const { right, width } = currentTarget.getBoundingClientRect()
-          point(((right - clientX) / width) * spanMs)
+          onHover(((right - clientX) / width) * spanMs)
         }}
-        onPointerLeave={() => point(undefined)}
+        onPointerLeave={() => onHover(undefined)}
       >
         <path class="cluster-grid" d="M0 0h100M0 50h100M0 100h100" />
         {series.map(({ samples }, index) => (
           <path class={lineClass(index)} d={samples.map(step).join('')} />
         ))}
-        {pointedAgeMs !== undefined && <path class="cluster-pointer" d={`M${x(shownAt)} 0v100`} />}
+        {hoverAgeMs !== undefined && <path class="cluster-pointer" d={`M${x(shownAt)} 0v100`} />}
       </svg>
       <div class="cluster-axis" aria-hidden="true">
         <span>{spanMs / MINUTE_MS} min ago</span>

@@ -19,21 +19,21 @@ export interface Seen extends ClusterOverview {
 }
 
 /** Follows the cluster. After the first answer, it asks only for new activity. */
-export function useCluster(): { readonly seen?: Seen; readonly error?: CallError } {
+export function useCluster(): { readonly overview?: Seen; readonly error?: CallError } {
   const [state, setState] = useState<ReturnType<typeof useCluster>>({})
   useEffect(() => {
     let isOpen = true
     const poll = async (): Promise<void> => {
-      let seen: Seen | undefined
+      let overview: Seen | undefined
       while (isOpen) {
         // The clock was set back.
-        if (seen && seen.at > Date.now()) seen = undefined
+        if (overview && overview.at > Date.now()) overview = undefined
         try {
-          const answer = await (seen
-            ? call('cluster', { sinceMs: Date.now() - seen.at + OVERLAP_MS }, AbortSignal.timeout(LOST_MS))
+          const answer = await (overview
+            ? call('cluster', { sinceMs: Date.now() - overview.at + OVERLAP_MS }, AbortSignal.timeout(LOST_MS))
             : call('cluster', {}))
-          seen = withAnswer(seen, answer, Date.now())
-          setState({ seen })
+          overview = withAnswer(overview, answer, Date.now())
+          setState({ overview })
         } catch (error) {
           setState((before) => ({ ...before, error: error as CallError }))
         }
@@ -46,9 +46,9 @@ export function useCluster(): { readonly seen?: Seen; readonly error?: CallError
   return state
 }
 
-function withAnswer(seen: Seen | undefined, answer: ClusterOverview, at: number): Seen {
+function withAnswer(overview: Seen | undefined, answer: ClusterOverview, at: number): Seen {
   const samples = new Map(
-    answer.nodes.map(({ id, activity }) => [id, withActivity(seen?.samples.get(id) ?? [], activity, at)]),
+    answer.nodes.map(({ id, activity }) => [id, withActivity(overview?.samples.get(id) ?? [], activity, at)]),
   )
   return { ...answer, at, samples }
 }

@@ -18,7 +18,7 @@ export function saveCommand(key: Bytes, value: Bytes, seen: KeyState | undefined
   if (seen?.lease !== undefined && !isLong && isTypable(key) && isTypable(value))
     return transaction(seen, { put: utf8Of(key), value: utf8Of(value), leaseId: seen.lease })
   const cas = `cas ${seen ? `--if-revision ${seen.modRevision}` : '--absent'}`
-  const note = seen?.lease && 'Unlike the button, this command takes the key off its lease.'
+  const note = seen?.lease && 'Unlike the button, this command detaches the key from its lease.'
   if (!isLong) return { line: command(cas, key, value), note }
   return { line: `${command(cas, key)} - < ${isTypable(key) ? 'VALUE_FILE' : 'HEX_FILE'}`, note }
 }
@@ -26,7 +26,7 @@ export function saveCommand(key: Bytes, value: Bytes, seen: KeyState | undefined
 /** Deletes a key if it is still as it was seen. */
 export function deleteCommand(seen: KeyState): Equivalent {
   if (isTypable(seen.key)) return transaction(seen, { delete: utf8Of(seen.key) })
-  const note = 'Unlike the button, this command also deletes a key that has changed.'
+  const note = 'Unlike the button, this command deletes the key even if it has changed.'
   return { line: command('delete', seen.key), note }
 }
 

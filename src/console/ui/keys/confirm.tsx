@@ -53,11 +53,11 @@ export function Confirm({
       <div class="keys-stack">
         {children}
         <Problem error={error} />
-        {error?.outcomeUnknown && <p class="notice warn">The change may have been made all the same.</p>}
+        {error?.outcomeUnknown && <p class="notice warn">The change may have been applied anyway.</p>}
         <div class="keys-bar">
           <div class="keys-grow keys-command">
             {command && (
-              <pre class="keys-value" tabIndex={0} role="region" aria-label="The same as a command">
+              <pre class="keys-value" tabIndex={0} role="region" aria-label="Equivalent command">
                 {command.line}
               </pre>
             )}

@@ -15,25 +15,25 @@ export function DeleteKey({ seen: first, ...ending }: Ending & { seen: KeyValue 
       seen: seen.modRevision,
     })
     if (current !== undefined) return void setSeen(current)
-    return succeeded ? `Deleted at revision ${revision}.` : 'The key was gone already.'
+    return succeeded ? `Deleted at revision ${revision}.` : 'The key was already deleted.'
   }
   return (
     <Confirm
       {...ending}
-      title="Delete a key"
+      title="Delete key"
       action="Delete"
       isDestructive
       command={deleteCommand(seen)}
       run={run}
     >
       <p>
-        This deletes <code>{escapeKey(seen.key)}</code>. Its value stays in the history until that is
+        This deletes <code>{escapeKey(seen.key)}</code>. Its value remains available until the history is
         compacted.
       </p>
       {seen !== first && (
         <>
           <p class="notice warn" role="alert">
-            Nothing was deleted: somebody else wrote this key at revision {seen.modRevision}.
+            Nothing was deleted: someone else modified this key at revision {seen.modRevision}.
           </p>
           <Difference before={atob(first.base64)} after={atob(seen.base64)} label="Their change" />
         </>

@@ -12,11 +12,11 @@ const MOST_CHARACTERS = 100_000
 /** The lines in which two values differ, with some around them. */
 export function Difference({ before, after, label }: { before: Bytes; after: Bytes; label: string }) {
   const lines = useMemo(() => linesOf(before, after), [before, after])
-  if (before === after) return <p class="keys-empty">The values are the same.</p>
+  if (before === after) return <p class="keys-empty">The values are identical.</p>
   if (lines === undefined)
     return (
       <p class="keys-empty">
-        The difference is too large to show: {counted(before.length, 'byte')} before,{' '}
+        The diff is too large to show: {counted(before.length, 'byte')} before,{' '}
         {counted(after.length, 'byte')} after.
       </p>
     )

@@ -60,7 +60,7 @@ export function Editor({ title, name, isNew, value: original, seen: first, ...en
       {...ending}
       title={title}
       run={save}
-      action={!conflict ? 'Save' : seen ? 'Replace their version' : 'Create it again'}
+      action={!conflict ? 'Save' : seen ? 'Replace their version' : 'Recreate key'}
       isDestructive={conflict !== undefined}
       command={key === '' || value === undefined ? undefined : saveCommand(key, value, seen)}
     >
@@ -93,8 +93,8 @@ export function Editor({ title, name, isNew, value: original, seen: first, ...en
         <p class="notice warn" role="alert">
           Nothing was saved:{' '}
           {seen
-            ? `somebody else wrote this key at revision ${seen.modRevision}.`
-            : 'this key was deleted meanwhile, or its lease has ended.'}
+            ? `someone else modified this key at revision ${seen.modRevision}.`
+            : 'this key has since been deleted, or its lease has expired.'}
         </p>
       )}
       <div class="keys-versions">
@@ -116,13 +116,13 @@ export function Editor({ title, name, isNew, value: original, seen: first, ...en
         </label>
       </div>
       {value === undefined && (
-        <p class="notice bad">Write each byte as two hexadecimal digits, such as 0a ff.</p>
+        <p class="notice bad">Enter each byte as two hexadecimal digits, such as 0a ff.</p>
       )}
       {checked && 'problem' in checked && <p class="notice warn">{checked.problem}</p>}
       {seen && value !== undefined && value !== stored && (
         <Difference before={stored} after={value} label="Your change" />
       )}
-      {seen?.lease && <p class="muted">The key keeps its lease, and ends with it.</p>}
+      {seen?.lease && <p class="muted">The key keeps its lease and expires with it.</p>}
     </Confirm>
   )
 }

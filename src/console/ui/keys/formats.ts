@@ -34,7 +34,7 @@ function jsonProblem(text: string): string | undefined {
     JSON.parse(text)
     return undefined
   } catch (error) {
-    return `This is not JSON: ${(error as Error).message}`
+    return `Invalid JSON: ${(error as Error).message}`
   }
 }
 
@@ -66,7 +66,7 @@ function asYaml(text: string): Formatted {
     }
     return { text: documents.map((document) => document.toString({ lineWidth: 0 })).join('') || text }
   } catch (error) {
-    return { problem: `This is not YAML: ${(error as Error).message.split(':\n')[0]}` }
+    return { problem: `Invalid YAML: ${(error as Error).message.split(':\n')[0]}` }
   }
 }
 

@@ -18,15 +18,15 @@ interface HistoryProps {
 /** The changes of a key, the newest first, and what one of them did. */
 export function History(props: HistoryProps) {
   const [pages, setPages] = useState([0])
-  const { answer, error } = useCall('keyHistory', { key: props.name, until: pages.at(-1)! }, POLL_MS)
-  const { changes = [], more = false, compactedRevision = 0 } = answer ?? {}
+  const { data, error } = useCall('keyHistory', { key: props.name, until: pages.at(-1)! }, POLL_MS)
+  const { changes = [], more = false, compactedRevision = 0 } = data ?? {}
   const [chosen, choose] = useState<number>()
   // The choice stays when newer changes come: somebody is reading it.
-  useLayoutEffect(() => choose((before) => before ?? changes[0]?.modRevision), [answer])
+  useLayoutEffect(() => choose((before) => before ?? changes[0]?.modRevision), [data])
   return (
     <>
       <Problem error={error} />
-      {answer && changes.length === 0 && <p class="keys-empty">The history has no changes of this key.</p>}
+      {data && changes.length === 0 && <p class="keys-empty">No history for this key.</p>}
       <div class="keys-history">
         <div class="keys-stack">
           <ol class="keys-rows" aria-label="Changes">
@@ -60,9 +60,9 @@ export function History(props: HistoryProps) {
 }
 
 function Change({ name, revision, current, onRestore }: HistoryProps & { revision: number }) {
-  const { answer, error } = useCall('keyChange', { key: name, revision })
-  const [view, setView] = useState('Difference')
-  const { before, after } = answer ?? {}
+  const { data, error } = useCall('keyChange', { key: name, revision })
+  const [view, setView] = useState('Diff')
+  const { before, after } = data ?? {}
   // For a deletion, people want the value that was lost.
   const entry = after ?? before
   if (entry === undefined) return <Problem error={error} />
@@ -71,14 +71,14 @@ function Change({ name, revision, current, onRestore }: HistoryProps & { revisio
     <div class="keys-stack">
       <div class="keys-bar">
         {isComparable && (
-          <Choice label="Show" options={['Difference', 'Whole value']} chosen={view} onChoose={setView} />
+          <Choice label="Show" options={['Diff', 'Full value']} chosen={view} onChoose={setView} />
         )}
         <span class="keys-grow" />
         {onRestore && entry.modRevision !== current && (
           <button onClick={() => onRestore(entry)}>Restore rev {entry.modRevision}…</button>
         )}
       </div>
-      {isComparable && view === 'Difference' ? (
+      {isComparable && view === 'Diff' ? (
         <Difference
           before={atob(before?.base64 ?? '')}
           after={atob(after?.base64 ?? '')}

@@ -32,7 +32,7 @@ export function KeyView({
   const name = escapeKey(place.key)
   const isHistory = place.view === 'history'
   const restore = ({ modRevision, base64 }: KeyValue): void =>
-    edit({ title: `Restore the value of revision ${modRevision}`, value: atob(base64), seen: entry })
+    edit({ title: `Restore the value from revision ${modRevision}`, value: atob(base64), seen: entry })
   return (
     <section class="card keys-key" aria-label="Key">
       <div class="keys-bar">
@@ -61,7 +61,7 @@ export function KeyView({
           )}
         </p>
       )}
-      <nav class="keys-tabs" aria-label="Views of the key">
+      <nav class="keys-tabs" aria-label="Key views">
         <a href={linkTo({ ...place, view: '' })} aria-current={!isHistory}>
           Value
         </a>
@@ -80,7 +80,7 @@ export function KeyView({
           <Value value={value} fileName={name} />
         ) : (
           <p class="keys-empty">
-            There is no such key. If it was deleted, its history may still have the value.
+            Key not found. If it was deleted, its value may still be in the history.
           </p>
         ))}
       {editing && <Editor {...editing} name={place.key} onDone={onDone} onClose={() => edit(undefined)} />}

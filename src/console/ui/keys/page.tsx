@@ -27,7 +27,7 @@ export function KeysPage({ params }: PageProps) {
         <Tree {...{ place, writes, onDone }} />
       </section>
       {place.key === '' ? (
-        <p class="keys-empty keys-hint">Choose a key to see its value and its history.</p>
+        <p class="keys-empty keys-hint">Select a key to see its value and history.</p>
       ) : (
         <KeyView key={place.key} {...{ place, writes, onDone }} />
       )}

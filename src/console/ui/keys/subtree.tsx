@@ -10,7 +10,7 @@ import { counted } from './words.ts'
 
 /** A dialog that counts the keys with a prefix, and deletes them unless more have come since. */
 export function DeleteTree({ prefix, ...ending }: Ending & { prefix: Bytes }) {
-  const { answer: tree, error, reload } = useCall('countTree', { prefix })
+  const { data: tree, error, reload } = useCall('countTree', { prefix })
   const [hasGrown, setGrown] = useState(false)
   const keys = tree ? counted(tree.count, 'key') : 'keys'
   const run = async (): Promise<string | undefined> => {
@@ -22,19 +22,18 @@ export function DeleteTree({ prefix, ...ending }: Ending & { prefix: Bytes }) {
   return (
     <Confirm
       {...ending}
-      title="Delete a subtree"
+      title="Delete subtree"
       action={`Delete ${keys}`}
       isDestructive
       command={tree && deleteTreeCommand(prefix)}
       run={run}
     >
       <p>
-        This deletes the <strong>{keys}</strong> with the prefix <code>{escapeKey(prefix)}</code>, all at
-        once.
+        This atomically deletes the <strong>{keys}</strong> with the prefix <code>{escapeKey(prefix)}</code>.
       </p>
       {hasGrown && (
         <p class="notice warn" role="alert">
-          Nothing was deleted: keys were added meanwhile. Check the new count.
+          Nothing was deleted: keys were added in the meantime. Check the new count.
         </p>
       )}
       <Problem error={error} />
@@ -44,7 +43,7 @@ export function DeleteTree({ prefix, ...ending }: Ending & { prefix: Bytes }) {
 
 /** A dialog that counts the keys with a prefix, and copies them, part by part, as they were then. */
 export function CopyTree({ prefix, onDone, onClose }: Ending & { prefix: Bytes }) {
-  const { answer: tree, error } = useCall('countTree', { prefix })
+  const { data: tree, error } = useCall('countTree', { prefix })
   const [name, setName] = useState('')
   const [progress, setProgress] = useState(0)
   const isCancelled = useRef(false)
@@ -71,7 +70,7 @@ export function CopyTree({ prefix, onDone, onClose }: Ending & { prefix: Bytes }
   }
   return (
     <Confirm
-      title="Copy a subtree"
+      title="Copy subtree"
       action={`Copy ${keys}`}
       command={tree && to !== '' ? copyTreeCommand(prefix, to) : undefined}
       run={run}
@@ -79,8 +78,8 @@ export function CopyTree({ prefix, onDone, onClose }: Ending & { prefix: Bytes }
       onClose={close}
     >
       <p>
-        This copies the <strong>{keys}</strong> with the prefix <code>{escapeKey(prefix)}</code>. No key is
-        replaced, and the copies have no leases.
+        This copies the <strong>{keys}</strong> with the prefix <code>{escapeKey(prefix)}</code>. No keys are
+        overwritten, and leases are not copied.
       </p>
       <label class="keys-field">
         New prefix
@@ -99,7 +98,7 @@ export function CopyTree({ prefix, onDone, onClose }: Ending & { prefix: Bytes }
       )}
       {progress > 0 && (
         <p class="notice">
-          Copied {progress.toLocaleString('en')} of {keys}. If this stops, the command below copies the rest.
+          Copied {progress.toLocaleString('en')} of {keys}. If interrupted, run the command below to copy the rest.
         </p>
       )}
       <Problem error={error} />

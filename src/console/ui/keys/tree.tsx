@@ -22,7 +22,7 @@ export function Tree({
 }) {
   const { prefix, part, from } = place
   const { shown: page, error } = useKeyPage(prefix, part, from, writes)
-  const [action, setAction] = useState<{ Ask: typeof CopyTree; prefix: Bytes }>()
+  const [action, setAction] = useState<{ Dialog: typeof CopyTree; prefix: Bytes }>()
   const here = linkTo({ prefix, part, from })
   // The beginning of the page that led to each page.
   const previous = useRef(new Map<string, Bytes>()).current
@@ -37,11 +37,11 @@ export function Tree({
         <Path prefix={prefix} />
         {page && page.total > 0 && prefix !== '' && part === '' && !page.isRestricted && (
           <>
-            <button class="quiet" onClick={() => setAction({ Ask: CopyTree, prefix })}>
+            <button class="quiet" onClick={() => setAction({ Dialog: CopyTree, prefix })}>
               Copy all…
             </button>
             {page.mayWrite && (
-              <button class="quiet" onClick={() => setAction({ Ask: DeleteTree, prefix })}>
+              <button class="quiet" onClick={() => setAction({ Dialog: DeleteTree, prefix })}>
                 Delete all…
               </button>
             )}
@@ -54,12 +54,12 @@ export function Tree({
       ) : (
         <p class="keys-empty">
           {page === undefined || page.searched !== undefined
-            ? 'Looking…'
+            ? 'Loading…'
             : part === ''
-              ? 'There are no keys here.'
-              : 'No key matches.'}{' '}
+              ? 'No keys here.'
+              : 'No matching keys.'}{' '}
           {page?.total === 0 && !page.isRestricted && folderOf(prefix) !== prefix && (
-            <a href={linkTo({ prefix, key: prefix, view: 'history' })}>Look for a deleted key of this name</a>
+            <a href={linkTo({ prefix, key: prefix, view: 'history' })}>Look for a deleted key with this name</a>
           )}
         </p>
       )}
@@ -78,7 +78,7 @@ export function Tree({
           </>
         )}
       </div>
-      {action && <action.Ask prefix={action.prefix} onDone={onDone} onClose={() => setAction(undefined)} />}
+      {action && <action.Dialog prefix={action.prefix} onDone={onDone} onClose={() => setAction(undefined)} />}
     </>
   )
 }
@@ -87,7 +87,7 @@ function summary(
   { total, rows, next, searched, isRestricted }: KeyPage & { searched?: number | undefined },
   { part, from }: Place,
 ): string {
-  const keys = counted(total, 'key') + (isRestricted ? ' that you may read' : '')
+  const keys = counted(total, 'key') + (isRestricted ? ' that you can read' : '')
   if (searched !== undefined) return `Searched ${searched.toLocaleString('en')} of ${keys}…`
   if (part === '') return keys
   return `${next === undefined ? '' : 'Over '}${counted(rows.length, from === '' ? 'result' : 'more result')} in ${keys}`

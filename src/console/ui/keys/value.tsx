@@ -37,7 +37,7 @@ export function Value({ value, fileName }: { value: Bytes; fileName: string }) {
       )}
       {'text' in shown && shown.text.length > length && (
         <div class="keys-bar">
-          <span class="muted">Showing the first {Math.ceil((99 * length) / shown.text.length)} %.</span>
+          <span class="muted">Showing the first {Math.ceil((99 * length) / shown.text.length)}%.</span>
           <button onClick={() => setLength(length + PIECE)}>Show more</button>
         </div>
       )}

@@ -31,7 +31,7 @@ export function Elections({ elections, now }: { elections: readonly Election[]; 
       {election ? (
         <Steps key={election.term} {...{ election, now }} />
       ) : (
-        <p>No running node remembers an election.</p>
+        <p>No running node has recorded an election.</p>
       )}
     </section>
   )
@@ -67,7 +67,7 @@ function Steps({ election, now }: { election: Election; now: number }): JSX.Elem
           <Ring scene={replayScene(ids, election, step)} label={sentence} />
           <div class="raft-buttons">
             <button type="button" onClick={toggle}>
-              {playing ? 'Hold replay' : 'Replay slowly'}
+              {playing ? 'Pause replay' : 'Replay in slow motion'}
             </button>
             <input
               type="range"
@@ -80,15 +80,15 @@ function Steps({ election, now }: { election: Election; now: number }): JSX.Elem
             />
           </div>
           <p class="raft-note">
-            A server has one vote in each term, and gives it only to a candidate whose log is at least as
-            up-to-date as its own. A pre-vote comes first, so that a server that cannot win disturbs nobody.
+            A server has one vote per term, and grants it only to a candidate whose log is at least as
+            up-to-date as its own. A pre-vote comes first, so a server that cannot win does not disrupt the cluster.
           </p>
         </div>
-        <div class="raft-scroll" tabIndex={0} role="group" aria-label="Steps of the election">
+        <div class="raft-scroll" tabIndex={0} role="group" aria-label="Election steps">
           <table class="raft-steps">
             <thead>
               <tr>
-                <th scope="col">After</th>
+                <th scope="col">Elapsed</th>
                 <th scope="col">
                   <div class="raft-lanes">
                     {ids.map((id) => (

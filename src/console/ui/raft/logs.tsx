@@ -28,7 +28,7 @@ export function Logs({ nodes }: { nodes: readonly ShownNode[] }): JSX.Element {
       <div class="raft-head">
         <h2 id="raft-logs">Log replication</h2>
         <span class="raft-note">
-          Filled entries are committed, dashed ones not yet. Choose an index to follow its entry.
+          Filled entries are committed, dashed ones are not yet. Select an index to follow its entry.
         </span>
       </div>
       <div class="raft-scroll raft-from-end">
@@ -79,7 +79,7 @@ function Log({ node, indexes }: { node: ShownNode; indexes: readonly number[] })
         <td colSpan={indexes.length} class="raft-note">
           {state
             ? `Its log ended at index ${state.reached.appended} when it last reported.`
-            : 'Its log is not known.'}
+            : 'Its log is unknown.'}
         </td>
       ) : (
         indexes.map((index) => {
@@ -92,10 +92,10 @@ function Log({ node, indexes }: { node: ShownNode; indexes: readonly number[] })
               <div
                 key={term}
                 class="raft-entry"
-                data-colour={term % TERM_COLOURS}
+                data-color={term % TERM_COLOURS}
                 data-committed={String(committed)}
                 role="img"
-                aria-label={`${kind || 'entry'} of term ${term}, ${committed ? '' : 'not '}committed`}
+                aria-label={`${kind || 'entry'} in term ${term}, ${committed ? '' : 'not '}committed`}
               >
                 <small>term {term}</small>
                 {kind || '·'}
@@ -123,11 +123,11 @@ function Journey({ index, nodes }: { index: number; nodes: readonly ShownNode[] 
         <strong>Entry {index}.</strong>{' '}
         <span class="raft-note">
           {all.length === 0
-            ? 'It came while nobody watched. Put a key to see an entry timed.'
-            : 'The leader commits an entry of its term once a majority has it on disk, and then tells the others.'}
+            ? 'It was appended while this page was closed. Write a key to see timings for a new entry.'
+            : 'The leader commits an entry from its own term once a majority has it on disk, then notifies the followers.'}
         </span>
       </p>
-      <div class="raft-scroll" tabIndex={0} role="group" aria-label="Stages of an entry">
+      <div class="raft-scroll" tabIndex={0} role="group" aria-label="Entry stages">
         <table class="raft-journey">
           <thead>
             <tr>

@@ -14,9 +14,9 @@ const [FOCUSED_MS, UNFOCUSED_MS] = [500, 1500]
 
 /** The page "Raft, live". */
 export function RaftPage(): JSX.Element {
-  const { answer, error } = useCall('raft', {}, document.hasFocus() ? FOCUSED_MS : UNFOCUSED_MS)
+  const { data, error } = useCall('raft', {}, document.hasFocus() ? FOCUSED_MS : UNFOCUSED_MS)
   const [frozen, freeze] = useState<RaftAnswer>()
-  const picture = frozen ?? answer
+  const overview = frozen ?? data
   return (
     <div class="raft">
       <div class="raft-head">
@@ -24,19 +24,19 @@ export function RaftPage(): JSX.Element {
           <h1>Raft, live</h1>
           <span class="muted" role="status">
             {frozen && 'Paused. '}
-            {picture ? summaryOf(picture) : 'Caller the nodes…'}
+            {overview ? summaryOf(overview) : 'Contacting nodes…'}
           </span>
         </div>
-        <button type="button" onClick={() => freeze(frozen ? undefined : answer)}>
-          {frozen ? 'Resume' : 'Pause'} the picture
+        <button type="button" onClick={() => freeze(frozen ? undefined : data)}>
+          {frozen ? 'Resume' : 'Pause'} updates
         </button>
       </div>
       {error?.code !== 'DISCONNECTED' && <Problem error={error} />}
-      {picture && (
+      {overview && (
         <>
-          <Servers picture={picture} onAction={() => freeze(undefined)} />
-          <Logs nodes={picture.nodes} />
-          <Elections elections={picture.elections} now={picture.now} />
+          <Servers overview={overview} onAction={() => freeze(undefined)} />
+          <Logs nodes={overview.nodes} />
+          <Elections elections={overview.elections} now={overview.now} />
         </>
       )}
     </div>
@@ -45,8 +45,8 @@ export function RaftPage(): JSX.Element {
 
 const VARIABLES = ['currentTerm', 'votedFor', 'commitIndex', 'matchIndex'] as const
 
-function Servers({ picture, onAction }: { picture: RaftAnswer; onAction: () => void }): JSX.Element {
-  const { nodes, self, mayControl, elections } = picture
+function Servers({ overview, onAction }: { overview: RaftAnswer; onAction: () => void }): JSX.Element {
+  const { nodes, self, mayControl, elections } = overview
   const [error, setError] = useState<Error>()
   const act = async (id: string, action: NodeAction): Promise<void> => {
     onAction()
@@ -65,12 +65,12 @@ function Servers({ picture, onAction }: { picture: RaftAnswer; onAction: () => v
       <div>
         <h2 id="raft-servers">Servers</h2>
         <Problem error={error} />
-        <div class="raft-scroll" tabIndex={0} role="group" aria-label="State of each server">
+        <div class="raft-scroll" tabIndex={0} role="group" aria-label="Server state">
           <table class="raft-servers">
             <thead>
               <tr>
                 <th scope="col">Server</th>
-                {mayControl && <th scope="col">Try it</th>}
+                {mayControl && <th scope="col">Actions</th>}
                 {VARIABLES.map((name) => (
                   <th key={name} scope="col">
                     {name}
@@ -108,10 +108,10 @@ function Servers({ picture, onAction }: { picture: RaftAnswer; onAction: () => v
         {elections[0] && <p>{outcomeOf(elections[0])}</p>}
         <p class="raft-note">
           {mayControl
-            ? `Crash kills the process, and a leader's followers have to notice. Stop lets a leader hand over first. If you end ${self}, this page moves to another node.`
-            : 'In a cluster from npm start, an administrator can stop and start nodes here.'}
+            ? `Crash kills the process, so a leader's followers have to detect the failure. Stop lets a leader hand over first. If you crash or stop ${self}, this page switches to another node.`
+            : 'In a cluster started with npm start, an administrator can stop and start nodes here.'}
           {nodes.some(({ contact }) => contact === 'silent') &&
-            ' A node without a report hangs, or runs an older release.'}
+            ' A node with no report is hung or running an older release.'}
         </p>
       </div>
     </section>

@@ -19,12 +19,12 @@ export function summaryOf({ nodes, self }: RaftPicture): string {
   const voters = nodes.filter(({ voter }) => voter)
   const there = voters.filter(({ contact }) => contact !== 'down').length
   const majority = Math.floor(voters.length / 2) + 1
-  const count = `${self} reaches ${there} of ${voters.length} voters; a majority is ${majority}.`
-  if (there < majority) return `No majority: nobody can be elected and nothing committed. ${count}`
+  const count = `${self} can reach ${there} of ${voters.length} voters; a majority is ${majority}.`
+  if (there < majority) return `No majority: the cluster cannot elect a leader or commit entries. ${count}`
   const own = nodes.find(({ id }) => id === self)?.state
   return own?.leader === undefined
-    ? `No leader is known. ${count}`
-    : `${own.leader} leads term ${own.currentTerm}. ${count}`
+    ? `No known leader. ${count}`
+    : `${own.leader} is the leader in term ${own.currentTerm}. ${count}`
 }
 
 /** The name of the message in an event. Undefined if the event is no message. */
@@ -33,7 +33,7 @@ export function messageOf({ type, granted }: ElectionEvent): string | undefined 
   if (type === 'vote') return 'RequestVote'
   if (type === 'timeoutNow') return 'TimeoutNow'
   if (type === 'preVoteReply') return granted ? 'yes' : 'no'
-  if (type === 'voteReply') return granted ? 'voteGranted' : 'refused'
+  if (type === 'voteReply') return granted ? 'voteGranted' : 'rejected'
   return undefined
 }
 
@@ -48,28 +48,28 @@ export function isUnanswered({ type, node, other }: ElectionEvent, { events }: E
 /** Tells one step of an election. */
 export function sentenceOf(event: ElectionEvent, election: Election): string {
   const { type, node, other, term, granted } = event
-  const end = isUnanswered(event, election) ? ': no answer' : ''
+  const end = isUnanswered(event, election) ? ': no reply' : ''
   switch (type) {
     case 'leaderLost':
       return `${node} loses its connection to the leader, ${other}`
     case 'timeoutNow':
-      return `${node} hands its leadership over to ${other}`
+      return `${node} transfers leadership to ${other}`
     case 'preCandidate':
       return `${node} stops waiting for a leader`
     case 'preVote':
-      return `${node} asks ${other} if it would get its vote${end}`
+      return `${node} requests a pre-vote from ${other}${end}`
     case 'preVoteReply':
       return `${node} would ${granted ? '' : 'not '}vote for ${other}`
     case 'candidate':
       return `${node} starts term ${term} and votes for itself`
     case 'vote':
-      return `${node} requests the vote of ${other}${end}`
+      return `${node} requests a vote from ${other}${end}`
     case 'voteReply':
-      return granted ? `${node} votes for ${other}` : `${node} refuses ${other} its vote`
+      return granted ? `${node} votes for ${other}` : `${node} rejects the vote request from ${other}`
     case 'leader':
       return `${node} has a majority and becomes leader`
     case 'follower':
-      return `${node} hears from ${other} and follows it`
+      return `${node} recognizes ${other} as leader`
   }
 }
 
@@ -77,7 +77,7 @@ export function sentenceOf(event: ElectionEvent, election: Election): string {
 export function outcomeOf({ term, winner, events }: Election): string {
   if (winner === undefined) {
     const begun = events.some(({ type }) => type === 'candidate' || type === 'vote')
-    return begun ? `Nobody has won term ${term}.` : `Term ${term} has not begun: nobody has won a pre-vote.`
+    return begun ? `Term ${term} has no winner.` : `Term ${term} has not started: no node has won a pre-vote.`
   }
   const votes = events.filter(
     ({ type, granted, other }) => type === 'voteReply' && granted && other === winner,

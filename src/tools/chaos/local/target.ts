@@ -79,8 +79,7 @@ export class LocalTarget implements ChaosTarget {
     if ((await this.#ask(id)) !== undefined) return true
     if (pid === null || !lives(pid)) return false
     throw new FaultsError(
-      `process ${pid} does not answer as ${id}, so it is left alone: ` +
-        `if the cluster in ${this.#dir} is gone, start it again; if the node is paused or hangs, end it first`,
+      `process ${pid} does not respond as ${id}, so it will not be signaled: ` + `if the cluster in ${this.#dir} has exited, start it again; if the node is paused or hung, kill it first`,
     )
   }
 
@@ -145,7 +144,7 @@ export class LocalTarget implements ChaosTarget {
   }
 
   fillDisk(): Promise<void> {
-    return Promise.reject(new FaultsError('cannot fill the disk of a single process on this machine'))
+    return Promise.reject(new FaultsError('cannot fill the disk of a local node'))
   }
 
   async log(id: string): Promise<string> {
@@ -153,7 +152,7 @@ export class LocalTarget implements ChaosTarget {
     try {
       return await readFile(file, 'utf8')
     } catch (error) {
-      throw new FaultsError(`the log of ${id} cannot be read: ${(error as Error).message}`)
+      throw new FaultsError(`cannot read the log of ${id}: ${(error as Error).message}`)
     }
   }
 
@@ -169,7 +168,7 @@ export class LocalTarget implements ChaosTarget {
   #node(id: string): LocalNode {
     const node = readLocalCluster(this.#dir).nodes.find((each) => each.id === id)
     if (node === undefined)
-      throw new FaultsError(`there is no node ${id}: there are ${this.nodes.join(', ')}`)
+      throw new FaultsError(`there is no node ${id}: the nodes are ${this.nodes.join(', ')}`)
     return node
   }
 
@@ -184,7 +183,7 @@ export class LocalTarget implements ChaosTarget {
     if (pid === undefined) return
     await this.#attempt(() => void process.kill(pid, signal))
     this.#paused.delete(id)
-    await this.#until(`${id} to end`, () => !lives(pid))
+    await this.#until(`${id} to exit`, () => !lives(pid))
   }
 
   async #startByHand(node: LocalNode): Promise<void> {
@@ -213,7 +212,7 @@ export class LocalTarget implements ChaosTarget {
   #change(next: (faults: LinkFaults) => LinkFaults): Promise<void> {
     if (this.#control === undefined) {
       return Promise.reject(
-        new FaultsError('its links cannot be changed: start the cluster with `balsa cluster start --relay`'),
+        new FaultsError('link faults require a relay: start the cluster with `balsa cluster start --relay`'),
       )
     }
     const changed = this.#changing.then(async () => {
@@ -230,16 +229,16 @@ export class LocalTarget implements ChaosTarget {
     const response = await fetch(`http://${this.#control}${path}`, request).catch((error: Error) => {
       const why = error.cause instanceof Error ? error.cause.message : error.message
       throw new FaultsError(
-        `the relay at ${this.#control} does not answer: is the cluster still running? ${why}`,
+        `cannot reach the relay at ${this.#control} (${why}): is the cluster still running?`,
       )
     })
-    if (!response.ok) throw new FaultsError(`the relay refused ${path}: ${await response.text()}`)
+    if (!response.ok) throw new FaultsError(`the relay rejected ${path}: ${await response.text()}`)
   }
 
   async #until(what: string, holds: () => boolean | Promise<boolean>): Promise<void> {
     const look = async () => ((await holds()) ? undefined : what)
     const missing = await untilRight(this.#clock, PATIENCE_MS, look, POLL_MS)
-    if (missing !== undefined) throw new FaultsError(`waited in vain for ${missing}`)
+    if (missing !== undefined) throw new FaultsError(`timed out waiting for ${missing}`)
   }
 
   /** Sends a signal. Ignores the error if the process has ended meanwhile. */
@@ -287,10 +286,10 @@ function readLocalCluster(dir: string): LocalClusterFile {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') {
       throw new FaultsError(
         `there is no cluster in ${dir} (${path} is missing): start one with \`balsa cluster start --relay\`, ` +
-          'or give its directory with --dir',
+          'or specify its directory with --dir',
       )
     }
-    throw new FaultsError(`${path} cannot be read: ${(error as Error).message}`)
+    throw new FaultsError(`cannot read ${path}: ${(error as Error).message}`)
   }
   const { nodes, control } = (content ?? {}) as { nodes?: unknown; control?: unknown }
   if (!Array.isArray(nodes) || nodes.length === 0 || !nodes.every(isNode)) {

@@ -25,7 +25,7 @@ export function listenForFaults(
       const [, id] = /^PUT \/nodes\/([^/]+)\/start$/.exec(asked) ?? []
       if (asked === 'PUT /faults') relay.setFaults(parseLinkFaults(await readJson(request), relay.nodes))
       else if (id !== undefined) await start(decodeURIComponent(id))
-      else if (asked !== 'GET /faults') return { status: 404, body: { error: `there is no ${asked}` } }
+      else if (asked !== 'GET /faults') return { status: 404, body: { error: `no such route: ${asked}` } }
       return { status: 200, body: relay.faults }
     } catch (error) {
       const status = error instanceof FaultsError ? 400 : 500
@@ -39,12 +39,12 @@ async function readJson(request: IncomingMessage): Promise<unknown> {
   let size = 0
   for await (const chunk of request as AsyncIterable<Buffer>) {
     size += chunk.length
-    if (size > MOST_BYTES) throw new FaultsError('too large')
+    if (size > MOST_BYTES) throw new FaultsError('request body too large')
     chunks.push(chunk)
   }
   try {
     return JSON.parse(Buffer.concat(chunks).toString('utf8'))
   } catch (error) {
-    throw new FaultsError(`not JSON: ${(error as Error).message}`)
+    throw new FaultsError(`invalid JSON: ${(error as Error).message}`)
   }
 }

@@ -48,10 +48,10 @@ export function parseLinkFaults(value: unknown, nodes: readonly string[]): LinkF
     !Array.isArray(cuts) ||
     !cuts.every((cut) => Array.isArray(cut) && cut.length === 2 && cut.every(known))
   ) {
-    throw new FaultsError('"cuts" must be a list of pairs of nodes, such as [["n1", "n2"]]')
+    throw new FaultsError('"cuts" must be an array of node pairs, such as [["n1", "n2"]]')
   }
   if (typeof slow !== 'object' || slow === null || !Object.keys(slow).every(known)) {
-    throw new FaultsError('"slow" must be an object by node, such as {"n1": {"delayMs": 50, "lossRate": 0}}')
+    throw new FaultsError('"slow" must be an object keyed by node, such as {"n1": {"delayMs": 50, "lossRate": 0}}')
   }
   for (const [id, how] of Object.entries(slow)) checkSlowness(how, `slow.${id}`)
   return { cuts: cuts as LinkFaults['cuts'], slow: slow as LinkFaults['slow'] }
@@ -67,9 +67,9 @@ export function checkSlowness(how: unknown, place: string): asserts how is Slown
     throw new FaultsError(`${place}: "delayMs" must be a number from 0 to 60000`)
   }
   if (typeof lossRate !== 'number' || !(lossRate >= 0 && lossRate < 1)) {
-    throw new FaultsError(`${place}: "lossRate" must be a number from 0 up to, and without, 1`)
+    throw new FaultsError(`${place}: "lossRate" must be a number from 0 (inclusive) to 1 (exclusive)`)
   }
   if (typeof mbitPerSecond !== 'number' || !(mbitPerSecond >= 0.01 && mbitPerSecond <= 10_000)) {
-    throw new FaultsError(`${place}: "mbitPerSecond" must be a number from 0.01 to 10000, or absent`)
+    throw new FaultsError(`${place}: "mbitPerSecond" must be a number from 0.01 to 10000, or omitted`)
   }
 }

@@ -59,7 +59,7 @@ function modelWith(seen: (text: string) => boolean): Model<State, AppendInput, A
 
     describeState: ({ text }) =>
       typeof text !== 'string'
-        ? 'holds a text that no get shows'
+        ? 'holds a string that no get observes'
         : text === ''
           ? 'is empty'
           : `holds ${JSON.stringify(text)}`,

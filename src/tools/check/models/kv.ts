@@ -274,8 +274,7 @@ function findBackward(known: readonly KvOperation[]): WholeProblem<KvInput, KvOu
     return {
       operations: [newest, later],
       explanation:
-        `${told(newest)} had shown the store at revision ${revisionOf(newest)} before ${told(later)} was ` +
-        `asked, which was answered with revision ${revisionOf(later)}: ${atLeast} or more was due.`,
+        `${told(newest)} returned revision ${revisionOf(newest)} before ${told(later)} was called, ` + `but the latter returned revision ${revisionOf(later)}: expected at least ${atLeast}.`,
     }
   }
   return undefined
@@ -291,8 +290,7 @@ function findShared(known: readonly KvOperation[]): WholeProblem<KvInput, KvOutp
     return {
       operations: [other, operation],
       explanation:
-        `${told(other)} and ${told(operation)} both say that they made revision ${revisionOf(operation)}: ` +
-        `each change has a revision of its own.`,
+        `${told(other)} and ${told(operation)} both claim to have created revision ${revisionOf(operation)}: ` + 'each change must have its own revision.',
     }
   }
   return undefined
@@ -414,11 +412,11 @@ function describeKv(input: KvInput, output: KvOutput | undefined): string {
     case 'put':
       return `put ${showValue(input.value)}${answer || at}`
     case 'delete':
-      return `delete${answer || (output?.deleted === false ? ' → nothing there' : at)}`
+      return `delete${answer || (output?.deleted === false ? ' → not found' : at)}`
     case 'cas': {
       const asked = `cas ${showExpected(input.expected)} to ${showValue(input.value)}`
       if (output?.succeeded !== false) return `${asked}${answer || at}`
-      return `${asked} refused${output.current === undefined ? '' : `: ${showEntry(output.current)}`}`
+      return `${asked} failed${output.current === undefined ? '' : `: ${showEntry(output.current)}`}`
     }
   }
 }

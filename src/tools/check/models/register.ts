@@ -77,7 +77,7 @@ export const registerModel: Model<State, RegisterInput, RegisterOutput> = Object
       case 'write':
         return `write ${show(input.value)}`
       case 'cas': {
-        const refused = output?.succeeded === false ? ' refused' : ''
+        const refused = output?.succeeded === false ? ' failed' : ''
         return `cas ${show(input.expected)} to ${show(input.value)}${refused}`
       }
     }
