@@ -6,12 +6,12 @@ import { runGoTests } from './go-tests.ts'
 import { edit, ETCD, etcdPrograms, go, sourceOf } from './go.ts'
 import type { Checks, Suite } from './suite.ts'
 
-const EARLY = 'members can be changed in the first five seconds of a cluster'
+const EARLY = "Balsa allows membership changes in a cluster's first five seconds"
 
 /** etcd's own tests of its API, for one member and for three. They start Balsa in etcd's place. */
 export const etcdTests: Suite = {
   name: 'etcd',
-  needs: 'Go, and the ports from 20000 to 20050; 10 minutes, and some more the first time',
+  needs: "Go and ports 20000 to 20050; 10 minutes, longer on the first run",
   isLong: true,
   known: {
     'TestMemberAdd/NotLearner/StrictReconfigCheck/NoWaitForQuorum/Three': EARLY,

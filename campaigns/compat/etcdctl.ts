@@ -11,7 +11,7 @@ import { startNode, type Checks, type Suite } from './suite.ts'
 /** The same session with etcd's command line on a new etcd and a new node of Balsa, compared output by output. */
 export const etcdctl: Suite = {
   name: 'etcdctl',
-  needs: 'Go; 2 minutes, and some more the first time',
+  needs: "Go; 2 minutes, longer on the first run",
   isLong: true,
   known: {
     'get l1 --keys-only -w json': 'Balsa shows the lease, which etcd 3.7 omits by mistake',
@@ -82,7 +82,7 @@ async function work(session: Session): Promise<void> {
     get l --prefix | lease timetolive LEASE1`)
   await session.lease(2)
   await session.run('put short v --lease LEASE2')
-  await until('the end of the lease', async () => (await session.ask('get', 'short')).stdout === '')
+  await until("the lease to expire", async () => (await session.ask('get', 'short')).stdout === '')
   await session.run('get short -w json | lease timetolive LEASE2 | lease list')
 
   // A watch on a past revision has all to say at once.

@@ -6,7 +6,7 @@ import { startNode, type Checks, type Suite } from './suite.ts'
 /** Kubernetes' own tests of custom resources: a real API server, which keeps its objects in Balsa. */
 export const kubernetes: Suite = {
   name: 'kubernetes',
-  needs: 'Go; 5 minutes, and some more the first time',
+  needs: "Go; 5 minutes, longer on the first run",
   isLong: true,
   run: runKubernetesTests,
 }

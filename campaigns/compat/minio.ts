@@ -73,7 +73,7 @@ async function checkArchive(checks: Checks, server: Minio): Promise<void> {
   const began = Date.now()
   const caughtUp = (): Promise<number> => lagOf(client, archive)
 
-  await checks.check('keeps within its lag', async () => {
+  await checks.check("stays within its lag limit", async () => {
     // A busy machine may hold up any one write, so this asks for three in a row that are on time.
     const lags: number[] = []
     while (lags.length < 3 || Math.max(...lags.slice(-3)) > LAG_MS) {
@@ -95,9 +95,9 @@ async function checkArchive(checks: Checks, server: Minio): Promise<void> {
       )
     })
   }
-  await checks.check('tells that MinIO was killed, and catches up when it is back', async () => {
+  await checks.check("reports that MinIO was killed, and catches up when it is back", async () => {
     await server.kill()
-    await cluster.until('the status to tell', async () =>
+    await cluster.until("the status to report it", async () =>
       (await cluster.statuses()).some(({ archive }) => archive?.error),
     )
     await server.start()

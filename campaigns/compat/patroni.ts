@@ -52,7 +52,7 @@ async function tryPatroni(checks: Checks): Promise<void> {
   )
   await comes('and n2 sees it', 15, async () => (await n2.settings()).includes('2000000'))
 
-  await checks.check('a switch-over is accepted', () =>
+  await checks.check("a switchover is accepted", () =>
     control('switchover', SCOPE, '--leader', 'n1', '--candidate', 'n2', '--force'),
   )
   if (!(await comes('n2 is primary', 30, () => n2.is('primary')))) return
@@ -64,12 +64,12 @@ async function tryPatroni(checks: Checks): Promise<void> {
   await n2.kill()
   if (!(await comes('kill -9 of the primary: n1 takes over', 60, () => n1.is('primary')))) return
   // It calls itself primary as soon as it has the key, a little before PostgreSQL takes writes.
-  await comes('takes writes', 10, async () => (await n1.sql('insert into t values (0) returning i')) === '0')
+  await comes("accepts writes", 10, async () => (await n1.sql('insert into t values (0) returning i')) === '0')
   await checks.check('and has all rows', async () =>
     assert.equal(await n1.sql('select count(*) from t'), '1001'),
   )
   n2.start()
-  await comes('n2 comes back as replica', 60, () => n2.is('replica'))
+  await comes("n2 comes back as a replica", 60, () => n2.is('replica'))
   await comes('with the new row', 20, async () => (await n2.sql('select count(*) from t')) === '1001')
   await checks.check('pause and resume', async () => {
     await control('pause', '--wait')
@@ -77,7 +77,7 @@ async function tryPatroni(checks: Checks): Promise<void> {
   })
   const stopped = n1.stop()
   // Long before the key would expire.
-  await comes('a clean stop of n1 gives the leader key up', 12, () => n2.is('primary'))
+  await comes("a clean stop of n1 releases the leader key", 12, () => n2.is('primary'))
   await stopped
   await n2.stop()
   await checks.check('patronictl removes the keys', () => n1.remove())

@@ -193,11 +193,11 @@ async function tryProxy(
     const { chunks } = await openBackup([`localhost:${port}`], { tls: { ca: authority.ca } })
     for await (const chunk of chunks) assert.ok(chunk.length > 0)
   })
-  await check("calls of etcd's clients", async () => {
+  await check("etcd client calls", async () => {
     await etcd.put('etcd').value('works')
     assert.equal(await etcd.get('etcd').string(), 'works')
   })
-  await check("pages and etcd's JSON", async () => {
+  await check("pages and the JSON gateway", async () => {
     assert.match(await ask(`${url}/readyz`, ca), /^200 /)
     const key = Buffer.from('etcd').toString('base64')
     assert.match(await ask(`${url}/v3/kv/range`, ca, JSON.stringify({ key })), /^200 .*"count":"1"/)
@@ -220,9 +220,9 @@ async function tryProxy(
     await client.put('rare', value)
     const { value: change } = (await next) as IteratorYieldResult<Change>
     assert.equal(change.entry?.text(), value)
-    await until("etcd's client to hear of it", () => found.includes(value))
+    await until("the etcd client to receive it", () => found.includes(value))
   }
-  await check('a watch in which nothing happens for a long time', async () => {
+  await check("a watch that is idle for a long time", async () => {
     await watch.begun
     await until('the watch to be connected', () => watch.connected)
     for (const end = Date.now() + QUIET_MS; Date.now() < end; await setTimeout(50)) assert.ok(watch.connected)
@@ -241,10 +241,10 @@ async function tryProxy(
     await another.put('greeting', 'again')
     await hears('second')
   })
-  await check('what it says if no node answers', async () => {
+  await check("the response when no node is reachable", async () => {
     await Promise.all(cluster.nodes.map((node) => node.kill()))
     await using another = newClient()
-    await until('an answer of the proxy', async () => {
+    await until("a response from the proxy", async () => {
       const [first] = (await another.status({ timeoutMs: 5000 })).nodes
       return /HTTP status 50[234]/.test(first!.health)
     })

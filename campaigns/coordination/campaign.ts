@@ -105,7 +105,7 @@ export async function runCampaign({ dir, seconds, seed, say }: CampaignOptions):
     const end = now()
     clearInterval(look)
     await participants.stop()
-    await wait('the end of all places in queues', async () => {
+    await wait("all queues to drain", async () => {
       return (await client.count({ prefix: 'locks/' })) + (await client.count({ prefix: 'election/' })) === 0
     })
     clearInterval(ticker)

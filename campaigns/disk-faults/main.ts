@@ -76,10 +76,10 @@ else {
 }
 if (words === '' || words === 'full') {
   const noMount = smallDiskObstacle()
-  if (noMount !== undefined) skip('a disk that is really full', noMount)
+  if (noMount !== undefined) skip("a full disk", noMount)
   else {
-    await check('a disk that is really full: 6, and back when there is space', fullDisk)
-    await check('low on space: writes refused, reads and deletes go on, lifts by itself', lowSpace)
+    await check("a full disk: exits with 6, and recovers when space is freed", fullDisk)
+    await check("low on space: refuses writes, allows reads and deletes, recovers automatically", lowSpace)
   }
 }
 console.log(`${counts.passed} passed, ${counts.failed} failed, ${counts.skipped} skipped`)

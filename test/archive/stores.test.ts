@@ -31,11 +31,11 @@ function refused(attempt: Promise<unknown>, code: string, message: RegExp): Prom
   })
 }
 
-describe('a folder as an object store', () => {
+describe("a directory as an object store", () => {
   for (const [name, check] of Object.entries(STORE_CONTRACT))
     it(name, async () => check(await openStore(join(temporaryFolder(), 'new'))))
 
-  it('leaves threads for other files while it hangs, however often it is opened', async () => {
+  it("does not exhaust the thread pool while it hangs, however often it is opened", async () => {
     const folder = temporaryFolder()
     // Opening a pipe without a writer holds a thread, like a share that hangs.
     execFileSync('mkfifo', [join(folder, 'pipe')])
@@ -58,7 +58,7 @@ describe('a folder as an object store', () => {
     await stuck.return?.()
   })
 
-  it('is private, and removes what a crash left long ago', async () => {
+  it("is private, and removes old leftovers from a crash", async () => {
     const store = await openStore(temporaryFolder())
     await store.put('a/b', [])
     assert.deepEqual(
@@ -91,7 +91,7 @@ describe('S3 as an object store', () => {
     return openStore(location, { env, clock, ...options })
   }
 
-  it('asks again after a busy server and a broken answer', async (t) => {
+  it("retries after a busy server and a broken response", async (t) => {
     const tokens: unknown[] = []
     const store = await storeAt(t, (request, response) => {
       tokens.push(request.headers['x-amz-security-token'])
@@ -103,7 +103,7 @@ describe('S3 as an object store', () => {
     assert.deepEqual(tokens, Array(3).fill(KEYS.AWS_SESSION_TOKEN))
   })
 
-  it('gives up on a silent server, and when it is told to', async (t) => {
+  it("gives up on an unresponsive server, and when aborted", async (t) => {
     await refused((await storeAt(t, () => {}, { silenceMs: 5 })).list(''), 'UNAVAILABLE', /no activity for 5 ms/)
     const stop = new AbortController()
     await refused(
@@ -125,7 +125,7 @@ describe('S3 as an object store', () => {
     assert.equal(last, 'DELETE /bucket/path/a?uploadId=07')
   })
 
-  it('says what to do about a refusal', async (t) => {
+  it("explains how to fix a refused request", async (t) => {
     for (const [status, body, code, advice] of [
       [404, '<Error><Code>NoSuchBucket</Code></Error>', 'INVALID_ARGUMENT', /Create the bucket/],
       [
@@ -206,14 +206,14 @@ describe('S3 as an object store', () => {
       })
     }
 
-    it('rejects a listing whose tokens change but lead nowhere', async (t) => {
+    it("rejects a listing whose tokens change without making progress", async (t) => {
       let count = 0
       const store = await storeAt(t, (_, response) => response.end(page(true, token(`${count++}`), first)))
       await refused(store.list(''), 'INVALID_ARGUMENT', /does not advance/)
     })
   })
 
-  it('refuses wrong locations and settings before it sends anything', async () => {
+  it("rejects invalid locations and settings before sending anything", async () => {
     for (const location of [
       '',
       'gs://b',
@@ -233,7 +233,7 @@ describe('S3 as an object store', () => {
     )
   })
 
-  it('takes settings from a profile, unless variables say otherwise', async () => {
+  it("reads settings from a profile, unless environment variables override them", async () => {
     const folder = temporaryFolder()
     const env = {
       AWS_PROFILE: 'a.b',

@@ -25,14 +25,14 @@ const RUNS = [
 ]
 
 describe('the ratio to etcd', () => {
-  it('is pair by pair under h2load, and to the best of etcd for the library', () => {
+  it("is computed per pair for h2load, and against etcd's best result for the library", () => {
     assert.deepEqual(ratiosOf(RUNS), [
       { load: 'library', op: 'put', inFlight: 16, median: 2.5, min: 2, max: 3, count: 3 },
       { load: 'unary', op: 'put', inFlight: 16, median: 0.8, min: 0.5, max: 1, count: 3 },
     ])
   })
 
-  it('leaves out what was not measured on both', () => {
+  it("omits anything not measured on both systems", () => {
     assert.deepEqual(ratiosOf(RUNS.filter(({ system }) => system === 'balsa')), [])
     assert.equal(ratiosOf(RUNS.filter(({ load }) => load === 'unary')).length, 1)
   })
@@ -44,7 +44,7 @@ describe('the ratio to etcd', () => {
 })
 
 describe('the table of runs', () => {
-  it('has medians, and says where something is not known', () => {
+  it("shows medians and marks unknown values", () => {
     const rows = runTable(RUNS).split('\n')
     assert.ok(rows.some((row) => /etcd.*unary.*put.*16.*1,000.*1\.00.*2\.00.*0.*\?.*5\.00/.test(row)))
   })
@@ -62,22 +62,22 @@ describe('the plot', () => {
   })
 })
 
-describe('the time without service', () => {
+describe("downtime", () => {
   const ack = (ended: number) => ({ began: ended - 1, ended })
 
-  it('is the longest silence that ended after the kill', () => {
+  it("is the longest gap in responses that ended after the kill", () => {
     assert.equal(silence([ack(10), ack(400), ack(420), ack(1700), ack(1710)], 425), 1280)
   })
 
-  it('is not shortened by what was on its way at the kill', () => {
+  it("is not shortened by responses in flight at the kill", () => {
     assert.equal(silence([ack(420), ack(426), ack(1700)], 425), 1274)
   })
 
-  it('is the same whatever order the answers are told in', () => {
+  it("does not depend on the order in which responses are recorded", () => {
     assert.equal(silence([ack(1700), ack(420)], 425), 1280)
   })
 
-  it('needs service on both sides', () => {
+  it("requires responses before and after the kill", () => {
     assert.throws(() => silence([], 425), RangeError)
     assert.throws(() => silence([ack(500)], 425), RangeError)
     assert.throws(() => silence([ack(400)], 425), RangeError)

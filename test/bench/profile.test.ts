@@ -8,7 +8,7 @@ function node(id: number, functionName: string, url = '', lineNumber = 0) {
 }
 
 describe('self times', () => {
-  it('are summed by function, without what is idle', () => {
+  it("are summed by function, excluding idle time", () => {
     const nodes = [
       node(1, '(idle)'),
       node(2, 'encode', 'file:///somewhere/dist/wire/message.js', 41),
@@ -27,13 +27,13 @@ describe('self times', () => {
     ])
   })
 
-  it('of no samples are none', () => {
+  it("are empty without samples", () => {
     assert.deepEqual(selfTimes({ nodes: [], samples: [], timeDeltas: [] }), [])
   })
 })
 
-describe('what is not installed', () => {
-  it('is named with the one command that gets it', () => {
+describe("a missing tool", () => {
+  it("is reported with the command that installs it", () => {
     assert.match(installation(['etcd', 'h2load']), /^ {2}sudo apt-get install etcd-server nghttp2-client$/m)
     assert.match(installation(['h2load']), /^ {2}sudo apt-get install nghttp2-client$/m)
     assert.doesNotMatch(installation(['h2load']), /service/)

@@ -45,8 +45,8 @@ async function cluster(control?: string, pid = process.pid): Promise<string> {
 /** What nodes answer that are who they should be. */
 const status = (address: string) => Promise.resolve({ id: address, pid: process.pid } as StatusResponse)
 
-describe('the processes of a cluster as a target', () => {
-  it('keeps every link fault where several are asked for at once', async () => {
+describe("local cluster processes as a target", () => {
+  it("keeps every link fault when several are requested concurrently", async () => {
     await using fake = await relay()
     const dir = await cluster(fake.control)
     const target = await LocalTarget.open(dir, status)
@@ -61,7 +61,7 @@ describe('the processes of a cluster as a target', () => {
     assert.deepEqual(fake.told.at(-1), { cuts: [], slow: {} })
   })
 
-  it('finds a node that was started again since the file was written, and starts no second one beside it', async () => {
+  it("finds a node that restarted after the file was written, and does not start a duplicate", async () => {
     const ended = spawn('true')
     await once(ended, 'exit')
     const dir = await cluster(undefined, ended.pid)
@@ -76,7 +76,7 @@ describe('the processes of a cluster as a target', () => {
     assert.deepEqual(await readdir(dir), ['cluster.json'], 'there is no log of another process')
   })
 
-  it('does nothing to a process that is not the node it is taken for: its id may have been given away', async () => {
+  it("leaves a process alone if it is not the expected node, since its PID may have been reused", async () => {
     const dir = await cluster()
     const other = (address: string) =>
       Promise.resolve({ id: address, pid: process.pid + 1 } as StatusResponse)

@@ -37,7 +37,7 @@ const SCENARIO = {
   ],
 }
 
-describe('balsa chaos on processes of this machine', () => {
+describe("balsa chaos on local processes", () => {
   let dir: string
   let cluster: ChildProcess
   let said = ''
@@ -74,7 +74,7 @@ describe('balsa chaos on processes of this machine', () => {
     return { code, out: world.stdout.text, errors: world.stderr.text }
   }
 
-  it('does a scenario, finds that all promises hold, and leaves a report and a history', async () => {
+  it("runs a scenario, finds that all guarantees hold, and writes a report and a history", async () => {
     const [scenario, report, history] = ['scenario.json', 'report.html', 'history.jsonl'].map((name) =>
       join(dir, name),
     ) as [string, string, string]
@@ -107,7 +107,7 @@ describe('balsa chaos on processes of this machine', () => {
     assert.match(said, /Restarted \S+ on request \(pid \d+\)/)
   })
 
-  it('exits with 1 where something that a scenario expects is not so', async () => {
+  it("exits with 1 when a scenario's expectation is not met", async () => {
     const scenario = join(dir, 'wrong.json')
     const steps = [{ expect: 'no-service', for: '20s' }]
     await writeFile(scenario, JSON.stringify({ name: 'wrong', steps }))
@@ -121,7 +121,7 @@ describe('balsa chaos on processes of this machine', () => {
     )
   })
 
-  it('exits with 2 where it is used wrongly, before anything is done', async () => {
+  it("exits with 2 on a usage error, before doing anything", async () => {
     const none = join(dir, 'none')
     const wrong: readonly [words: RegExp, ...args: string[]][] = [
       [/does not support "disk", only kill/, '--faults', 'disk'],
@@ -141,7 +141,7 @@ describe('balsa chaos on processes of this machine', () => {
     assert.ok(!existsSync(join(dir, 'never.html')), 'nothing is left of a run that never began')
   })
 
-  it('is a library as well: a target that kills, starts, cuts and heals', async () => {
+  it("also works as a library, with a target that kills, starts, cuts and heals", async () => {
     await using target: ChaosTarget = await LocalTarget.open(join(dir, 'cluster'))
     assert.deepEqual(target.nodes, ['n1', 'n2', 'n3'])
     await target.kill('n3')

@@ -51,7 +51,7 @@ describe('a recorded history', () => {
     ])
   })
 
-  it('keeps unknown outcomes open, drops failures, and lets a process go on after both', () => {
+  it("keeps unknown outcomes open, drops failures, and lets a process continue after either", () => {
     const history = recorder()
     history.invoke(1, { op: 'put', key: 'x', value: '1' })
     history.info(1, 'timed out')
@@ -68,7 +68,7 @@ describe('a recorded history', () => {
     )
   })
 
-  it('takes a request for several keys apart, and knows the parts as one request', () => {
+  it("splits a multi-key request, and tracks the parts as one request", () => {
     const history = recorder()
     history.invoke(1, {
       op: 'put',
@@ -91,7 +91,7 @@ describe('a recorded history', () => {
     assert.equal(check(operations, kvModel).verdict, 'linearizable')
   })
 
-  it('is the same after it was written and read', () => {
+  it("round-trips through serialization", () => {
     const history = recorder()
     history.invoke(1, { op: 'cas', key: 'x', expected: { absent: true }, value: 'a' })
     history.ok(1, { succeeded: true, revision: 1 })
@@ -102,7 +102,7 @@ describe('a recorded history', () => {
     assert.equal(formatHistory(parseHistory(`\n${text}\n`)), text)
   })
 
-  it('tells which model it is for', () => {
+  it("identifies its model", () => {
     const asked = (...ops: string[]): HistoryEvent[] =>
       ops.map((op, process) => ({ process, type: 'invoke', op, key: 'x' }))
     assert.equal(modelFor(asked('get', 'put', 'cas')), 'kv')
@@ -111,7 +111,7 @@ describe('a recorded history', () => {
     assert.equal(modelFor(asked('read', 'append')), undefined)
   })
 
-  it('of a register and of a text is checked as such', () => {
+  it("is checked with the matching model for registers and for text", () => {
     const register = recorder()
     register.invoke(1, { op: 'write', value: 1 })
     register.ok(1)
@@ -127,7 +127,7 @@ describe('a recorded history', () => {
   })
 })
 
-describe('a history that cannot be', () => {
+describe("an invalid history", () => {
   const lines: readonly (readonly [RegExp, string])[] = [
     [/^line 2: invalid JSON/, '{"process":1,"type":"invoke","op":"get","key":"x"}\nnonsense'],
     [/^line 1: expected a JSON object/, '7'],

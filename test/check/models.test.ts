@@ -281,7 +281,7 @@ const APPEND: Table<Append> = [
   ],
 ]
 
-describe('the model of a register', () => {
+describe("the register model", () => {
   for (const [name, legal, history] of REGISTER) {
     it(`${legal ? 'allows' : 'finds'} ${name}`, () => {
       assert.equal(check(history, registerModel).verdict, legal ? 'linearizable' : 'violation')
@@ -289,7 +289,7 @@ describe('the model of a register', () => {
   }
 })
 
-describe('the model of a store with revisions', () => {
+describe("the model of a store with revisions", () => {
   for (const [name, legal, history] of KV) {
     it(`${legal ? 'allows' : 'finds'} ${name}`, () => {
       assert.equal(check(history, kvModel).verdict, legal ? 'linearizable' : 'violation')
@@ -297,7 +297,7 @@ describe('the model of a store with revisions', () => {
   }
 })
 
-describe('the model of a text', () => {
+describe("the text model", () => {
   for (const [name, legal, history] of APPEND) {
     it(`${legal ? 'allows' : 'finds'} ${name}`, () => {
       assert.equal(check(history, appendModel).verdict, legal ? 'linearizable' : 'violation')

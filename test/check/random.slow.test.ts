@@ -34,14 +34,14 @@ interface Case<State, Input, Output> {
 
 function testModel<State, Input, Output>({ model, workload }: Case<State, Input, Output>): void {
   describe(`random histories for model ${model.name}`, () => {
-    it('that really happened are linearizable', () => {
+    it("are linearizable if they come from a real execution", () => {
       for (let seed = 1; seed <= 60; seed++) {
         const history = really(workload, new Chance(seed), 150, 5)
         assert.equal(check(history, model).verdict, 'linearizable', `seed ${seed}`)
       }
     })
 
-    it('get the verdict that trying every order gives', () => {
+    it("get the same verdict as brute force", () => {
       const verdicts = { linearizable: 0, violation: 0, undecided: 0 }
       for (let seed = 1; seed <= SMALL_HISTORIES; seed++) {
         const chance = new Chance(seed)
@@ -57,7 +57,7 @@ function testModel<State, Input, Output>({ model, workload }: Case<State, Input,
       assert.ok(verdicts.linearizable > SMALL_HISTORIES / 4, JSON.stringify(verdicts))
     })
 
-    it('show windows that are illegal, and legal had any one operation not happened', () => {
+    it("yield minimal windows: illegal, but legal if any one operation had not happened", () => {
       let windows = 0
       for (let seed = 1; seed <= 300; seed++) {
         const chance = new Chance(seed)

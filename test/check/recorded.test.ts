@@ -8,8 +8,8 @@ import { absent, parseAppend, parseJepsen, readRecorded, recorded } from './supp
 /** What the whole set may take, windows included. It takes well under one. */
 const MOST_SECONDS = 20
 
-describe('histories that others recorded', { skip: absent }, () => {
-  it('of a register, get the verdicts that are known, and small windows', () => {
+describe("third-party histories", { skip: absent }, () => {
+  it("get the known verdicts and small windows for a register", () => {
     const verdicts = JSON.parse(readRecorded('jepsen-etcd', 'verdicts.json')) as Record<string, boolean>
     const names = recorded('jepsen-etcd', '.log')
     assert.equal(names.length, 60)
@@ -25,7 +25,7 @@ describe('histories that others recorded', { skip: absent }, () => {
     assert.ok(performance.now() - started < MOST_SECONDS * 1000)
   })
 
-  it('of texts under keys, get the verdicts that are known', () => {
+  it("get the known verdicts for text values under keys", () => {
     const names = recorded('kv', '.txt')
     assert.equal(names.length, 4)
     for (const name of names) {

@@ -13,8 +13,8 @@ async function adviceOf(endpoint: string, ...args: string[]): Promise<string> {
   return errors.trimEnd().split('\n').at(-1)!
 }
 
-describe('the advice for somebody who is kept out', () => {
-  it('names what is wrong with TLS', async () => {
+describe("the hint for a denied connection", () => {
+  it("identifies TLS problems", async () => {
     const [own, other] = [temporaryFolder(), temporaryFolder()]
     for (const dir of [own, other]) {
       const names = ['--node', 'n1=127.0.0.1', '--client', 'ann']
@@ -36,7 +36,7 @@ describe('the advice for somebody who is kept out', () => {
     assert.match(await adviceOf(at, 'get', 'k', '--tls-ca', tlsCa, ...stranger), /^--tls-cert must be/)
   })
 
-  it('tells a missing user from a wrong password, a wrong token and needless TLS', async () => {
+  it("distinguishes a missing user, a wrong password, a wrong token and unnecessary TLS", async () => {
     await using node = await startLiveNode()
     const at = node.clientAddress
     for (const line of ['user add root pw', 'user grant root root', 'auth enable'])

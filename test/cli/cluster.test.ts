@@ -24,7 +24,7 @@ import {
 const ready = /The cluster is ready: n1 is the leader \(term 1\)\./
 
 describe('balsa cluster start', () => {
-  it('starts three nodes, says when there is a leader and what to type, and stops all at a signal', () =>
+  it("starts three nodes, reports the leader and example commands, and stops them all on a signal", () =>
     withLocalWorld(async (local) => {
       local.status = statusOf(null, {})
       const { world, exit } = local.start()
@@ -64,7 +64,7 @@ describe('balsa cluster start', () => {
       assert.equal(world.open, 0)
     }))
 
-  it('tells of a death, the last error and how to start the node again; then of its return', () =>
+  it("reports a node's exit, its last error and how to restart it, and then its return", () =>
     withLocalWorld(async (local) => {
       const { world } = local.start()
       await world.stdout.waitFor(ready)
@@ -97,7 +97,7 @@ describe('balsa cluster start', () => {
       }
     }))
 
-  it('keeps track of a node that is started by hand again and again, also after its own end', () =>
+  it("tracks a node that is repeatedly restarted by hand, even after its own exit", () =>
     withLocalWorld(async (local) => {
       const { world, exit } = local.start()
       await world.stdout.waitFor(ready)
@@ -151,7 +151,7 @@ describe('balsa cluster start', () => {
       }
     }))
 
-  it('goes on where one node cannot start', () =>
+  it("continues if one node cannot start", () =>
     withLocalWorld(async (local) => {
       local.status = statusOf(null, {})
       const { world } = local.start([], { FAKE_FAIL: 'n2' })
@@ -164,7 +164,7 @@ describe('balsa cluster start', () => {
       await world.stdout.waitFor(ready)
     }))
 
-  it('ends with the exit code of the nodes where no majority comes up', () =>
+  it("exits with the nodes' exit code if no majority comes up", () =>
     withLocalWorld(async (local) => {
       local.status = statusOf(null, {})
       const { world, exit } = local.start([], { FAKE_FAIL: 'n2,n3' })
@@ -173,7 +173,7 @@ describe('balsa cluster start', () => {
       await assert.rejects(connectOnce(clusterFile(local.dir)[0]!.clientAddress), { code: 'ECONNREFUSED' })
     }))
 
-  it('resumes a directory and says so, with as many nodes as it has', () =>
+  it("resumes a directory with its existing number of nodes, and reports that", () =>
     withLocalWorld(async (local) => {
       const first = local.start(['--nodes', '2'])
       await first.world.stdout.waitFor(ready)
@@ -191,7 +191,7 @@ describe('balsa cluster start', () => {
       assert.match(other.world.stderr.text, /holds a cluster of 2 nodes, not 3\. .*without --nodes.*--dir/)
     }))
 
-  it('says how to use a cluster that runs from the directory already', () =>
+  it("explains how to use a cluster that is already running from the directory", () =>
     withLocalWorld(async (local) => {
       const first = local.start()
       await first.world.stdout.waitFor(ready)
@@ -204,7 +204,7 @@ describe('balsa cluster start', () => {
       assert.equal(clusterFile(local.dir)[0]!.pid, n1!.pid)
     }))
 
-  it('names a taken port and its way out before it starts anything', () =>
+  it("reports a port in use and how to fix it before starting anything", () =>
     withLocalWorld(async (local) => {
       const server = createServer()
       server.listen(0, '127.0.0.1')
@@ -226,7 +226,7 @@ describe('balsa cluster start', () => {
       }
     }))
 
-  it('finds wrong settings before it starts anything, and hands the right ones to the nodes', () =>
+  it("detects invalid settings before starting anything, and passes valid ones to the nodes", () =>
     withLocalWorld(async (local) => {
       const wrong = local.start([], { BALSA_HEARTBEAT_MS: '900', BALSA_ELECTION_MS: '1000' })
       assert.equal(await wrong.exit, 2)
@@ -248,7 +248,7 @@ describe('balsa cluster start', () => {
       assert.deepEqual(log.args.slice(-3), ['--heartbeat-ms', '50', '--with-parent'])
     }))
 
-  it('refuses a cluster.json that is none of its own', () =>
+  it("rejects a cluster.json that it did not create", () =>
     withLocalWorld(async (local) => {
       writeFileSync(join(local.dir, 'cluster.json'), '{"nodes": 3}')
       const { world, exit } = local.start()
@@ -269,7 +269,7 @@ describe('balsa cluster start', () => {
       }))
   }
 
-  it('takes its nodes with it when it is killed', () =>
+  it("stops its nodes when it is killed", () =>
     withLocalWorld(async (local) => {
       const script = fileURLToPath(new URL('support/supervise.ts', import.meta.url))
       const supervisor = spawn(process.execPath, [...RUN_TYPESCRIPT, script, local.dir], {
@@ -305,7 +305,7 @@ function connectOnce(address: string): Promise<unknown> {
 }
 
 describe('the supervisor', () => {
-  it('kills a node that does not stop within the grace period, and is told of no death', () =>
+  it("kills a node that does not stop within the grace period, without reporting a crash", () =>
     withLocalWorld(async (local) => {
       const [port] = (await reservePorts(1)) as [number]
       const env = { PATH: process.env.PATH, FAKE_STUBBORN: 'n1' }
@@ -327,7 +327,7 @@ describe('the supervisor', () => {
       assert.deepEqual(deaths, [])
     }))
 
-  it('tells of a program that cannot be started', () =>
+  it("reports a program that cannot be started", () =>
     withLocalWorld(async (local) => {
       const self = [join(local.dir, 'no-such-node')] as const
       const nodes = layoutCluster({ nodes: 1, dir: local.dir, basePort: 1, self, env: {} })
@@ -339,16 +339,16 @@ describe('the supervisor', () => {
     }))
 })
 
-describe('a command line for a shell', () => {
-  it('quotes what a shell would take apart', () => {
+describe("a shell command line", () => {
+  it("quotes arguments that a shell would split", () => {
     assert.equal(quote('/a/b-c_1.js'), '/a/b-c_1.js')
     assert.equal(quote("it's $HOME"), `'it'\\''s $HOME'`)
     assert.equal(quote(''), "''")
   })
 })
 
-describe("the end of a node's log", () => {
-  it('is its last error, else what is no JSON, of this run only', () =>
+describe("the tail of a node's log", () => {
+  it("is the last error, or else the non-JSON output, from the current run only", () =>
     withLocalWorld(async (local) => {
       const path = join(local.dir, 'n1.log')
       const info = '{"level":30,"msg":"up"}\n'
@@ -362,7 +362,7 @@ describe("the end of a node's log", () => {
       return Promise.resolve()
     }))
 
-  it('tells how far the start of a process has come, as long as that is the last it says', () =>
+  it("reports startup progress as long as that is the latest message", () =>
     withLocalWorld(async (local) => {
       const path = join(local.dir, 'n1.log')
       const line = JSON.stringify({ level: 30, pid: 7, starting: 'reading the log', percent: 45 })

@@ -54,25 +54,25 @@ describe('a command line', () => {
     })
   }
 
-  it('tells of an option that lacks its value', async () => {
+  it("reports an option with a missing value", async () => {
     const world = fakeWorld()
     assert.equal(await world.run('get', 'a', '--consistency'), 2)
     assert.match(world.stderr.text, /--consistency requires a value.*balsa get -- KEY/)
   })
 
-  it('shows the help of a command where options stand before it, as in the shell', async () => {
+  it("shows a command's help when options precede it, as in the shell", async () => {
     const world = fakeWorld()
     assert.equal(await world.run('--timeout', '5s', 'help', 'del'), 0)
     assert.match(world.stdout.text, /Usage: balsa delete/)
   })
 
-  it('shows the help of a part of a command', async () => {
+  it("shows the help for a subcommand", async () => {
     const world = fakeWorld()
     assert.equal(await world.run('help', 'cluster', 'start'), 0)
     assert.match(world.stdout.text, /--base-port/)
   })
 
-  it('takes a value that begins with a dash and can be no option', async () => {
+  it("accepts a value that starts with a dash but cannot be an option", async () => {
     const world = fakeWorld(putting)
     assert.equal(await world.run('put', '--json', 'a', '-5', 'b', '-----BEGIN KEY', '--timeout', '1s'), 0)
     assert.deepEqual(world.calls, [
@@ -87,7 +87,7 @@ describe('a command line', () => {
     ])
   })
 
-  it('refuses to read a value where there is no standard input, and says at a terminal how it ends', async () => {
+  it("refuses to read a value without standard input, and explains how to end input on a terminal", async () => {
     const nowhere = openSync(devNull, 'r')
     try {
       for (const fd of [nowhere, 2 ** 20]) {

@@ -67,7 +67,7 @@ describe('balsa completion', () => {
     assert.deepEqual([keys.length, keys.at(-1)], [501, 'many/z'])
   })
 
-  it("keeps an odd key one word of text, in a POSIX shell and in Balsa's", async () => {
+  it("quotes an unusual key as one literal word, in a POSIX shell and in Balsa's", async () => {
     for (const [start, end] of [
       ['od', ''],
       ['odd\\', ''],
@@ -81,7 +81,7 @@ describe('balsa completion', () => {
     }
   })
 
-  it('gives a cluster half a second, and keeps quiet if none answers', async () => {
+  it("waits half a second for the cluster, and prints nothing if it does not respond", async () => {
     const list = () => {
       throw new UnavailableError('no node answers')
     }
@@ -91,7 +91,7 @@ describe('balsa completion', () => {
     assert.deepEqual(world.calls, [['list', 'a', { timeoutMs: 500, consistency: 'stale', limit: 500 }]])
   })
 
-  it('has a script for three shells, and names them to others', async () => {
+  it("has scripts for three shells, and lists them for any other shell", async () => {
     for (const shell of ['bash', 'zsh', 'fish'])
       assert.ok((await balsa('completion', shell)).text.includes(`balsa completion ${shell} --line=`))
     const { exitCode, errors } = await balsa('completion', 'csh')

@@ -23,8 +23,8 @@ function problemsOf(sources: ConfigSources): string {
   return assert.fail('the configuration was taken')
 }
 
-describe('the configuration of a node', () => {
-  it('needs nothing: a cluster of one node on this machine', () => {
+describe("node configuration", () => {
+  it("defaults to a single-node cluster on this machine", () => {
     const { config, warnings } = resolveConfig({})
     const {
       id,
@@ -54,7 +54,7 @@ describe('the configuration of a node', () => {
     assert.ok(Object.isFrozen(config))
   })
 
-  it('takes its certificate from variables of its own, and warns of those that clients read, too', () => {
+  it("reads its certificate from server variables, and warns about those that clients also read", () => {
     const own = { BALSA_SERVER_TLS_CERT: 'n1.crt', BALSA_SERVER_TLS_KEY: 'n1.key' }
     const older = { BALSA_TLS_CERT: 'ann.crt', BALSA_TLS_KEY: 'ann.key', BALSA_TLS_CA: 'ca.crt' }
     const tlsOf = (env: Record<string, string>, file?: object) => {
@@ -77,7 +77,7 @@ describe('the configuration of a node', () => {
     assert.equal(resolveConfig({ env: crl }).config.tlsCrl, 'ca.crl')
   })
 
-  it('wants all files of a port with TLS, or none', () => {
+  it("requires all TLS files for a port, or none", () => {
     const nodes = { peerTlsCert: 'n.pem', peerTlsKey: 'n-key.pem', peerTlsCa: 'ca.pem' }
     const clients = { tlsCert: 'c.pem', tlsKey: 'c-key.pem' }
     assert.deepEqual(resolveConfig({ flags: { ...nodes, ...clients } }).warnings, [])
@@ -93,7 +93,7 @@ describe('the configuration of a node', () => {
     for (const [flags, message] of cases) assert.match(problemsOf({ flags }), message)
   })
 
-  it('takes a flag over the environment over the file over the default', () => {
+  it("prefers flags, then the environment, then the file, then the default", () => {
     const content = { heartbeatMs: 1, electionMs: 2000, clusterName: 'from-file', logLevel: 'warn' }
     const env = { BALSA_HEARTBEAT_MS: '2', BALSA_CLUSTER_NAME: 'from-env', BALSA_DATA: '' }
     const flags = { heartbeatMs: '3' }
@@ -105,7 +105,7 @@ describe('the configuration of a node', () => {
     assert.equal(config.dataDir, 'balsa-data/n1', 'an empty variable counts as none')
   })
 
-  it('takes peers as text, and in a file as an object too', () => {
+  it("accepts peers as a string, and in a file also as an object", () => {
     const members = { n1: '10.0.0.1:8001', n2: '10.0.0.2:8001' }
     const wanted = Object.entries(members)
     const asText = resolveConfig({ flags: { id: 'n2', peers: ' n1=10.0.0.1:8001, n2=10.0.0.2:8001 ' } })
@@ -149,7 +149,7 @@ describe('the configuration of a node', () => {
     assert.equal(config.logTailBytes, 1024 * MIB)
   })
 
-  it('advertises the host of its peer address where it listens on all addresses', () => {
+  it("advertises the host of its peer address when listening on all addresses", () => {
     const flags = { id: 'n2', peers: THREE, listen: '0.0.0.0:7001', peerListen: '[::]:8001' }
     const { config } = resolveConfig({ flags })
     assert.equal(config.advertise, '10.0.0.2:7001')
@@ -158,7 +158,7 @@ describe('the configuration of a node', () => {
     assert.equal(given.config.advertise, 'db.example.org:80')
   })
 
-  it('takes flags from a program as a file has them, and a line for each of the peers', () => {
+  it("accepts flags from a program in the file's format, and one line per peer", () => {
     const { config } = resolveConfig({
       flags: { id: 'n2', heartbeatMs: 50, autoCompaction: false, peers: { n1: 'h:1', n2: 'h:2' } },
     })
@@ -301,7 +301,7 @@ describe('the configuration of a node', () => {
     })
   }
 
-  it('names all problems at once', () => {
+  it("reports all problems together", () => {
     const flags = { id: 'n9', peers: 'n1=h:1,n1=h:2,n2', listen: 'nowhere', electionMs: 'soon' }
     const lines = problemsOf({ ...file({ lisen: 1 }), flags }).split('\n')
     assert.equal(lines[0], 'The configuration has 4 problems:')
@@ -312,7 +312,7 @@ describe('the configuration of a node', () => {
     assert.equal(lines.length, 5)
   })
 
-  it('warns of names in the environment that are near a setting, and of no others', () => {
+  it("warns only about environment variables that resemble a setting", () => {
     const env = {
       BALSA_HARTBEAT_MS: '5',
       BALSA_SHARED: 'x',
@@ -327,7 +327,7 @@ describe('the configuration of a node', () => {
     assert.equal(config.heartbeatMs, 100)
   })
 
-  it('knows what other names for a setting mean, unless that is set, too', () => {
+  it("recognizes other names for a setting, unless that setting is also set", () => {
     const meant = (name: string, more = {}): string[] =>
       resolveConfig({ env: { [name]: 'x' }, ...more }).warnings.map((text) => text.replace(/.* mean /, ''))
     for (const [name, setting] of Object.entries({
@@ -348,7 +348,7 @@ describe('the configuration of a node', () => {
     assert.match(missing, /--id is missing[^]*BALSA_NODE_ID .* did you mean BALSA_ID\?/)
   })
 
-  it('takes quotes as a part of a value, and says so', () => {
+  it("treats quotes as part of a value, and points that out", () => {
     for (const [name, value] of Object.entries({
       ...{ BALSA_ID: '"n1"', BALSA_LISTEN: "'127.0.0.1:7001'", BALSA_CACHE_BYTES: '"1MiB"' },
       ...{ BALSA_AUDIT: '"on"', BALSA_PEERS: `"${THREE}"`, BALSA_HEARTBEAT_MS: '"5"' },
@@ -361,17 +361,17 @@ describe('the configuration of a node', () => {
     assert.deepEqual(warnings, ['--cluster-name "prod" includes literal quotes'])
   })
 
-  it('warns where the node says another address of itself than the others dial', () => {
+  it("warns if the node advertises a different address than the others dial", () => {
     const { warnings } = resolveConfig({ flags: { id: 'n1', peers: THREE, peerAdvertise: '10.9.9.9:8001' } })
     assert.match(warnings.join(), /--peer-advertise is 10\.9\.9\.9:8001, but --peers has n1=10\.0\.0\.1:8001/)
   })
 
-  describe('and the heap of its process', () => {
+  describe("and the process heap", () => {
     const GIB = 1024 * MIB
     // As Node 20 has it on machines of 512 MiB, of 2 GiB and of 4 GiB.
     const [small, medium, large] = [259 * MIB, 1048 * MIB, 2096 * MIB]
 
-    it('are as they should be where all that may be kept in the heap has room', () => {
+    it("is accepted if everything that may be kept on the heap fits", () => {
       // The cache is not in the heap.
       const flags = { cacheBytes: '8GiB', maxUnwrittenBytes: '2GiB' }
       for (const sources of [{ heapBytes: medium }, { flags, heapBytes: medium }, { flags }]) {
@@ -379,7 +379,7 @@ describe('the configuration of a node', () => {
       }
     })
 
-    it('refuses limits that it cannot keep, and says how large the heap must be', () => {
+    it("rejects limits that do not fit, and reports the required heap size", () => {
       const flags = { maxUnwrittenBytes: '8GiB' }
       const text = problemsOf({ flags, heapBytes: large })
       assert.match(text, /^Invalid configuration: [^\n]*$/)
@@ -391,7 +391,7 @@ describe('the configuration of a node', () => {
       assert.match(problemsOf({ env, heapBytes: medium }), /may grow to 1408 MiB/)
     })
 
-    it('warns where there is too little for what a node needs by default, and starts all the same', () => {
+    it("warns if the heap is too small for the defaults, but starts anyway", () => {
       for (const flags of [{}, { maxUnwrittenBytes: '64MiB' }, { maxUnwrittenBytes: '256MiB' }]) {
         const { warnings } = resolveConfig({ flags, heapBytes: small })
         assert.match(
@@ -403,12 +403,12 @@ describe('the configuration of a node', () => {
       assert.match(more, /may grow to 449 MiB/)
     })
 
-    it('tells nothing of the heap where the limit is wrong in itself', () => {
+    it("does not mention the heap if the limit itself is invalid", () => {
       assert.doesNotMatch(problemsOf({ flags: { maxUnwrittenBytes: 'x' }, heapBytes: GIB / 4 }), /may grow/)
     })
   })
 
-  it('finds the nearest name only where it is near', () => {
+  it("suggests the closest name only if it is close", () => {
     assert.equal(nearest('perrs', ['peers', 'listen']), 'peers')
     assert.equal(nearest('x', ['id', 'data']), undefined)
   })

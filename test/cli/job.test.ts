@@ -11,8 +11,8 @@ import { fakeWorld } from './support/fake-context.ts'
 const isAble = process.getuid?.() === 0 && spawnSync('su', ['--version']).status === 0
 const skip = isAble ? false : 'only root can run a command as another user'
 
-describe('a job that is ended', () => {
-  it('does not leave `su` stopped, which stops itself when it sees its child stopped', { skip }, async () => {
+describe("terminating a job", () => {
+  it("does not leave `su` stopped, although it stops itself when its child is stopped", { skip }, async () => {
     const folder = temporaryFolder()
     chmodSync(folder, 0o711)
     const one = async (name: string): Promise<void> => {

@@ -20,7 +20,7 @@ describe('balsa recover --force-new-cluster', () => {
     return { ...answer, before, after: readdirSync(directory) }
   }
 
-  it('says how far the log goes, to compare survivors, and changes nothing without --yes', async () => {
+  it("reports the log's extent for comparing survivors, and changes nothing without --yes", async () => {
     const { exitCode, text, before, after } = await force(() => {})
     assert.equal(exitCode, 0)
     assert.match(text, /last entry has term 3 and index \d+/)
@@ -28,7 +28,7 @@ describe('balsa recover --force-new-cluster', () => {
     assert.deepEqual(after, before)
   })
 
-  it('repairs no damage on the way: that is a decision of its own', async () => {
+  it("does not repair damage implicitly, since that is a separate decision", async () => {
     const { exitCode, text, before, after } = await force(
       (directory) => rmSync(join(directory, 'state-1'), { recursive: true }),
       '--yes',
@@ -38,7 +38,7 @@ describe('balsa recover --force-new-cluster', () => {
     assert.deepEqual(after, before)
   })
 
-  it('refuses what a restore has not finished', async () => {
+  it("rejects an unfinished restore", async () => {
     const unfinished = async (directory: string) => writeUnfinished(await NodeDisk.open(directory))
     const { exitCode, errors } = await force(unfinished, '--yes')
     assert.equal(exitCode, 7)

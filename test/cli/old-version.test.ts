@@ -10,8 +10,8 @@ import { balsa } from './support/balsa.ts'
 const WAY =
   /has format version 2; .* reads version 3\. Start the node once with this version to migrate it\./
 
-describe('the data of the version that kept present and history apart', () => {
-  it('is read by `recover` and `backup --data` once its node was started, and left as it is before', async () => {
+describe("data from the version that stored current state and history separately", () => {
+  it("is read by `recover` and `backup --data` once its node has started, and left unchanged until then", async () => {
     const dir = temporaryFolder()
     const data = join(dir, 'n1')
     unpackDirectory(2, data)
@@ -34,7 +34,7 @@ describe('the data of the version that kept present and history apart', () => {
     }
   })
 
-  it('comes over by a backup, which a new cluster is made from', async () => {
+  it("can be migrated by restoring a backup into a new cluster", async () => {
     const dir = temporaryFolder()
     const file = join(dir, 'backup')
     await writeFile(file, recorded(2, 'backup'))

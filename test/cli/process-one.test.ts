@@ -13,8 +13,8 @@ const MAIN = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 /** Runs a program as process 1, as Docker does. */
 const AS_FIRST = ['unshare', '--user', '--map-root-user', '--pid', '--fork', '--kill-child'] as const
 
-describe('process 1 of a container', () => {
-  it('ends at a signal unless the command listens, too', () => {
+describe("PID 1 in a container", () => {
+  it("exits on a signal unless the command also handles it", () => {
     const signals = new EventEmitter()
     const codes: number[] = []
     endProcessOne(signals, (code) => codes.push(code))

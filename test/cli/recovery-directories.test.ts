@@ -88,7 +88,7 @@ describe('recovery commands run as root', { skip: !isRoot && 'needs root' }, () 
     assert.equal(fs.statSync(real).uid, 0)
   })
 
-  it("give away nothing that a link leads to, and nothing in a directory that is not a node's", async () => {
+  it("do not change the owner of symlink targets, or of anything outside a node's directory", async () => {
     const [{ real }, { real: other }] = [stateDirectory(), stateDirectory({ isEmpty: true })]
     const [linked, hardLinked] = [join(other, 'a'), join(other, 'b')]
     for (const file of [linked, hardLinked]) fs.writeFileSync(file, '')
@@ -112,7 +112,7 @@ describe('balsa recover --set-aside', () => {
     assert.deepEqual(fs.readdirSync(directory), ['log'])
   })
 
-  it('renames the target of a link, and leaves an empty directory like it', async () => {
+  it("renames the target of a symlink, and leaves a matching empty directory", async () => {
     const { link, real } = stateDirectory()
     fs.rmSync(join(real, 'mark'))
     const [names, { mode }] = [fs.readdirSync(real), fs.statSync(real)]

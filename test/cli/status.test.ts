@@ -88,7 +88,7 @@ describe('balsa status', () => {
     assert.match(world.stdout.text, /n2 is the leader in term 4; 2 of 3 nodes reachable\.\n$/)
   })
 
-  it('shows with --disk what the data takes, and what is left', async () => {
+  it("shows used and free space with --disk", async () => {
     const world = fakeWorld(told(led))
     assert.equal(await world.run('status', '--disk', '--wide'), 0)
     const rows = world.stdout.text.split('\n').filter((line) => /n\d/.test(line) && line.includes('│'))
@@ -107,7 +107,7 @@ describe('balsa status', () => {
     ])
   })
 
-  it('fits 80 columns, and says below the table what is wrong and what to do', async () => {
+  it("fits 80 columns, and lists problems and fixes below the table", async () => {
     const cure = '`balsa recover --data DIR --rebuild --yes`'
     const large = {
       lastApplied: 123_456_789_012,
@@ -154,7 +154,7 @@ describe('balsa status', () => {
     assert.match(mixed.stdout.text, /different versions \(1\.3\.0\+c0, 1\.2\.3\)\. The feature level is 1/)
   })
 
-  it('exits with 3 where there is no leader, in words and as JSON', async () => {
+  it("exits with 3 if there is no leader, as text and as JSON", async () => {
     const world = fakeWorld(told(leaderless))
     assert.equal(await world.run('status'), 3)
     assert.match(world.stdout.text, /There is no leader; 1 of 1 nodes reachable\./)
@@ -163,20 +163,20 @@ describe('balsa status', () => {
     assert.equal((JSON.parse(json.stdout.text) as ClusterStatus).leader, null)
   })
 
-  it('prints JSON with the promised fields', async () => {
+  it("prints JSON with the documented fields", async () => {
     const world = fakeWorld(told(led))
     assert.equal(await world.run('--json', 'status'), 0)
     assert.deepEqual(JSON.parse(world.stdout.text), led)
   })
 
-  it('shows the endpoints where no node answers', async () => {
+  it("shows the endpoints if no node responds", async () => {
     const world = fakeWorld(told({ leader: null, term: 0, nodes: [lost('', '127.0.0.1:7001')] }))
     assert.equal(await world.run('status'), 3)
     assert.match(world.stdout.text, /│ \? .*127\.0\.0\.1:7001 .*unreachable/)
     assert.match(world.stdout.text, /0 of 1 nodes reachable/)
   })
 
-  it('waits no longer for a silent node than two seconds, or than --timeout where that is less', async () => {
+  it("waits at most two seconds for an unresponsive node, or --timeout if that is less", async () => {
     const patient = fakeWorld(told(led))
     await patient.run('status', '--timeout', '1m')
     const hasty = fakeWorld(told(led))
@@ -184,7 +184,7 @@ describe('balsa status', () => {
     assert.deepEqual([patient.calls[0]![1], hasty.calls[0]![1]], [{ timeoutMs: 2000 }, { timeoutMs: 300 }])
   })
 
-  it('is coloured at a terminal only, and not with NO_COLOR', async () => {
+  it("uses color only on a terminal, and not with NO_COLOR", async () => {
     const escape = '\u001b['
     const outputs = []
     for (const [isTTY, env] of [

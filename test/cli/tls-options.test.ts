@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { entry, fakeWorld } from './support/fake-context.ts'
 
-describe('the options for certificates', () => {
-  it('turn TLS on, as https:// does, and can be named in the environment', async () => {
+describe("the certificate options", () => {
+  it("turn TLS on, as https:// does, and can be set in the environment", async () => {
     const methods = { read: () => Promise.resolve({ revision: 9, entries: [entry('k', 'v')] }) }
     const file = fileURLToPath(new URL('../support/tls/cert.pem', import.meta.url))
     const connected = async (env: Record<string, string>, ...args: string[]) => {

@@ -141,7 +141,7 @@ describe('arguments', () => {
     })
   }
 
-  it('refuses settings that there are not', () => {
+  it("rejects unknown settings", () => {
     const endpoints = ['a:1']
     assert.throws(() => new BalsaClient(undefined as never), /endpoints must be a non-empty array/)
     assert.throws(() => new BalsaClient({ endpoints, timeout: 5 } as never), /unknown option timeout/)
@@ -151,7 +151,7 @@ describe('arguments', () => {
     )
   })
 
-  it('takes bytes of another realm, options that are undefined, and those of reads for writes', async () => {
+  it("accepts bytes from another realm, undefined options, and read options on writes", async () => {
     const cluster = new FakeCluster()
     const bytes = runInNewContext('Uint8Array.of(1, 2)') as Uint8Array
     assert.ok(!(bytes instanceof Uint8Array))
@@ -165,7 +165,7 @@ describe('arguments', () => {
     assert.deepEqual([...command.operation.key, ...command.operation.value], [1, 2, 1, 2])
   })
 
-  it('keeps to the limits that it is given, where the nodes have others', async () => {
+  it("enforces its configured limits when the nodes have different ones", async () => {
     const cluster = new FakeCluster()
     const limits = { maxKeyBytes: 2, maxValueBytes: 2 * MEBIBYTE }
     const client = cluster.client({ limits })
@@ -178,7 +178,7 @@ describe('arguments', () => {
     }
   })
 
-  it('holds every kind of request to the largest one, also where single values may be larger', async () => {
+  it("applies the request size limit to every kind of request, even if single values may be larger", async () => {
     const cluster = new FakeCluster()
     const client = cluster.client({ limits: { maxValueBytes: 8 * MEBIBYTE } })
     const half = new Uint8Array(2 * MEBIBYTE)
@@ -195,7 +195,7 @@ describe('arguments', () => {
     assert.deepEqual(cluster.dials, [])
   })
 
-  it('takes no limits above what a node can be set to: what is larger would break the connection', () => {
+  it("rejects limits above a node's maximum, which would break the connection", () => {
     const cluster = new FakeCluster()
     const most = 13 * MEBIBYTE
     for (const name of ['maxKeyBytes', 'maxValueBytes', 'maxRequestBytes']) {
@@ -207,7 +207,7 @@ describe('arguments', () => {
     }
   })
 
-  it('takes what is just within the limits', async () => {
+  it("accepts input just within the limits", async () => {
     const cluster = new FakeCluster()
     const client = cluster.client()
     const calls = [
@@ -221,7 +221,7 @@ describe('arguments', () => {
     for (const call of calls) assert.ok(call.value, call.error?.message)
   })
 
-  it('refuses endpoints that are none', () => {
+  it("rejects invalid endpoints", () => {
     for (const endpoints of [
       [],
       ['host'],
@@ -238,7 +238,7 @@ describe('arguments', () => {
     assert.throws(() => new BalsaClient({ endpoints: ['a:1'], timeoutMs: -1 }), InvalidArgumentError)
   })
 
-  it('takes names, IPv4 and IPv6 addresses as endpoints', () => {
+  it("accepts hostnames, IPv4 and IPv6 addresses as endpoints", () => {
     new BalsaClient({ endpoints: ['localhost:7001', '127.0.0.1:1', '[::1]:65535', 'a-b.example:80'] })
   })
 })

@@ -113,7 +113,7 @@ describe('a client behind a proxy', () => {
     })
   }
 
-  it('says what the proxy has answered if that goes on for too long', async () => {
+  it("reports the proxy's response if it persists too long", async () => {
     await using proxy = await MockProxy.start(undefined, () => http(503))
     await using client = new BalsaClient({ endpoints: [proxy.address], timeoutMs: 300 })
     const error = await errorOf(client.put('k', 'v'))
@@ -133,7 +133,7 @@ describe('a client behind a proxy', () => {
     assert.equal((await client.status()).leader, 'n1')
   })
 
-  it('never calls a write failed that may have happened', async () => {
+  it("never reports a definite failure for a write that may have been applied", async () => {
     await using proxy = await MockProxy.start(node.clientAddress)
     await using client = new BalsaClient({ endpoints: [proxy.address], timeoutMs: 1000 })
     await using other = new BalsaClient({ endpoints: [node.clientAddress] })
@@ -149,7 +149,7 @@ describe('a client behind a proxy', () => {
     assert.match(error.message, /HTTP status 403/)
   })
 
-  it('says of a change of the members that it may have happened if the proxy gave up', async () => {
+  it("reports an unknown outcome for a membership change if the proxy gave up", async () => {
     await using proxy = await MockProxy.start(node.clientAddress, ({ ':path': path }) =>
       path === membersMethod.path ? http(504) : undefined,
     )
@@ -160,7 +160,7 @@ describe('a client behind a proxy', () => {
     assert.deepEqual([question.code, question.outcomeUnknown], ['UNAVAILABLE', false])
   })
 
-  it('names the limit of a proxy that cuts off large requests, and loses no others', async () => {
+  it("reports the limit of a proxy that cuts off large requests, and loses no other requests", async () => {
     await using proxy = await MockProxy.start(node.clientAddress)
     proxy.mostBytes = 100_000
     await using client = new BalsaClient({ endpoints: [proxy.address] })
@@ -196,8 +196,8 @@ describe('a client behind a proxy', () => {
   }
 })
 
-describe('a watch behind a proxy that has led to a node', () => {
-  it('outlives refusals for some seconds, as of a proxy that starts anew, but not for ever', async () => {
+describe("a watch behind a proxy that has reached a node before", () => {
+  it("tolerates refusals for a few seconds, as during a proxy restart, but not forever", async () => {
     const cluster = new FakeCluster()
     const client = cluster.client({ endpoints: ['a:1'] })
     const watch = client.watch({ key: 'k' }, { fromRevision: 1 })

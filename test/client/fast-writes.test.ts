@@ -13,7 +13,7 @@ function hold(node: FakeNode, holding: Holding): void {
   node.babble(writer.take())
 }
 
-describe('a fast write of a client', () => {
+describe("a client's fast write", () => {
   /** A client whose streams to all nodes are open, and whose leader says nothing from now on. */
   async function ready(): Promise<{ cluster: FakeCluster; put: () => Outcome<unknown> }> {
     const cluster = new FakeCluster()
@@ -27,7 +27,7 @@ describe('a fast write of a client', () => {
     return { cluster, put }
   }
 
-  it('is done once all three nodes hold it', async () => {
+  it("completes once all three nodes hold it", async () => {
     const { cluster, put } = await ready()
     const { clock, n1, n2, n3 } = cluster
     const written = put()
@@ -41,7 +41,7 @@ describe('a fast write of a client', () => {
     assert.equal(written.settled, true)
   })
 
-  it('is not done by copies under a session that has expired', async () => {
+  it("is not completed by copies from an expired session", async () => {
     const { cluster, put } = await ready()
     const { clock, store, n1, n2, n3 } = cluster
     const written = put()

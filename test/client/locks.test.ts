@@ -17,7 +17,7 @@ describe('a lock', () => {
     await one[Symbol.asyncDispose]()
   })
 
-  it('has nothing to do with other keys below its name, and changes none', async () => {
+  it("ignores other keys under its name, and does not change them", async () => {
     // Some are called like the places to come, which have the numbers of their leases.
     const data = Array.from({ length: 64 }, (_, i) => [`report/${i.toString(16)}`, `${i}`] as const)
     await client.putMany(data)
@@ -33,7 +33,7 @@ describe('a lock', () => {
     assert.deepEqual(left.sort(), [...data.map(([, value]) => value), 'figures'].sort())
   })
 
-  it('is lost with the lease of its key, and the next one has it', async () => {
+  it("is lost with its key's lease, and passes to the next waiter", async () => {
     const first = await client.lock('job')
     const second = client.lock('job')
     await client.put(first.key, 'a copy has no lease')
@@ -42,7 +42,7 @@ describe('a lock', () => {
     if (!first.signal.aborted) await once(first.signal, 'abort')
   })
 
-  it('is given up after waitMs with LOCKED, and the place in the queue with it', async () => {
+  it("fails with LOCKED after waitMs, and leaves the queue", async () => {
     const first = await client.lock('job')
     for (const waitMs of [0, 20]) {
       const error = { code: 'LOCKED', retryable: true, outcomeUnknown: false }

@@ -7,7 +7,7 @@ import { callUnary } from './support/unary.ts'
 const LARGEST = `${2n ** 63n - 1n}`
 
 describe('leases in a cluster of three processes', () => {
-  it('live as long as they are kept alive, over kill -9 of the leader, and end soon after that', async () => {
+  it("survive kill -9 of the leader while renewed, and expire soon after renewals stop", async () => {
     await using cluster = await TestCluster.start()
     const client = cluster.client()
     const leader = await cluster.leader()

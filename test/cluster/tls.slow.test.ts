@@ -22,7 +22,7 @@ describe('a cluster with TLS', () => {
     await cluster[Symbol.asyncDispose]()
   })
 
-  it('serves through every node, and its clients find the leader at the address that it tells', async () => {
+  it("serves through every node, and clients find the leader at its advertised address", async () => {
     for (const node of cluster.nodes) {
       const client = cluster.client({ nodes: [node] })
       await client.put(node.id, 'here')
@@ -30,7 +30,7 @@ describe('a cluster with TLS', () => {
     }
   })
 
-  it('lets nobody but nodes talk to the port for nodes', async () => {
+  it("allows only nodes on the peer port", async () => {
     const { peerAddress } = await cluster.leader()
     const { ca } = ann
     const say = (tls?: TlsOptions): Promise<string | undefined> =>
@@ -52,7 +52,7 @@ describe('a cluster with TLS', () => {
     assert.match((await say(ann))!, /a client certificate was presented/)
   })
 
-  it('keeps out a member whose certificate is for another one', async () => {
+  it("rejects a member that presents another member's certificate", async () => {
     const leader = await cluster.leader()
     const [impostor, other] = cluster.othersThan(leader.id)
     await impostor!.kill()

@@ -13,7 +13,7 @@ const RECORDED = new Map(
 
 describe('recorded bytes', () => {
   for (const { name, encode, repeat } of EXAMPLES) {
-    it(`are those of "${name}"`, () => {
+    it(`match "${name}"`, () => {
       const recorded = RECORDED.get(name)
       const encoded = Buffer.from(encode()).toString('hex')
       assert.ok(

@@ -71,9 +71,9 @@ async function agree(client: BalsaClient): Promise<void> {
 
 // If one of these fails, this version cannot go on with the data of an earlier release.
 for (const format of [2, 3]) {
-  describe(`the data of the last release with directories of format ${format}`, () => {
+  describe(`data from the last release with directory format ${format}`, () => {
     for (const name of ['cluster', 'young'] as const) {
-      it(`opens whole, and its three nodes go on and agree (${name})`, async () => {
+      it(`opens intact, and its three nodes resume and converge (${name})`, async () => {
         const dir = temporaryFolder()
         unpackDirectory(format, dir, name)
         const answers = answersOf(format, name)
@@ -92,7 +92,7 @@ for (const format of [2, 3]) {
       })
     }
 
-    it('takes a new node, which counts the same revisions', async () => {
+    it("accepts a new node, which assigns the same revisions", async () => {
       const dir = temporaryFolder()
       unpackDirectory(format, dir, 'young')
       await using cluster = await LiveCluster.start(dir, 3, 'recorded')

@@ -35,12 +35,12 @@ class Fixture {
 }
 
 describe('the address that a node announces', () => {
-  it('is none while it is where it always was: others may reach it by a way that only they know', () => {
+  it("is unset if the node has never moved: peers may reach it by a route that only they know", () => {
     assert.equal(new Fixture('n1:8001').addresses.announced, '')
     assert.equal(new Fixture('n1:8001', 'n1:8001').addresses.announced, '')
   })
 
-  it('is the new one after a move, over restarts, and also once it is recorded', () => {
+  it("is the new address after a move, across restarts and after it is recorded", () => {
     const moved = new Fixture('new:8001', 'n1:8001')
     assert.equal(moved.addresses.announced, 'new:8001')
     assert.equal(moved.memory.address, 'n1:8001')
@@ -48,15 +48,15 @@ describe('the address that a node announces', () => {
     assert.deepEqual([moved.addresses.announced, moved.memory.address], ['new:8001', 'new:8001'])
   })
 
-  it('is none if an operator has recorded another way to it', () => {
+  it("is unset if an operator has recorded another route to the node", () => {
     const fixture = new Fixture('n1:8001', 'n1:8001')
     fixture.record('n1', 'gateway:8001')
     assert.deepEqual([fixture.addresses.announced, fixture.addresses.updates()], ['', []])
   })
 })
 
-describe('the record of addresses', () => {
-  it('is to follow a connected member that announces another one, until it does', () => {
+describe("the recorded addresses", () => {
+  it("need updating while a connected member announces a different address", () => {
     const fixture = new Fixture('n1:8001')
     const { addresses } = fixture
     const n2 = { ...CALLER, id: 'n2', incarnation: 22, clientAddress: 'n2:7001' }
@@ -78,7 +78,7 @@ describe('the record of addresses', () => {
     assert.deepEqual(addresses.updates(), [])
   })
 
-  it('is to follow this node itself, too', () => {
+  it("need updating for this node too", () => {
     const [update] = new Fixture('new:8001', 'n1:8001').addresses.updates()
     assert.deepEqual([update?.id, update?.incarnation, update?.peerAddress], ['n1', 11, 'new:8001'])
   })

@@ -27,8 +27,8 @@ function slow({ machine, clock }: Driven, milliseconds: number, first = (): void
   }
 }
 
-describe('applying', () => {
-  it('goes on for a while, at least an entry at a time, in the order of the log', () => {
+describe("applying entries", () => {
+  it("runs in time slices of at least one entry, in log order", () => {
     const clock = new ManualClock()
     const applied: number[] = []
     let milliseconds = 8
@@ -51,7 +51,7 @@ describe('applying', () => {
     assert.deepEqual([applying.turn(), applying.waiting], [undefined, false])
   })
 
-  it('leaves the driver room between entries that take long, and answers each when it is applied', async () => {
+  it("yields to the driver between slow entries, and responds to each once it is applied", async () => {
     const driven = await Driven.leading()
     const writes = Array.from({ length: 5 }, (_, i) => new RecordedWrite(`k${i}`))
     const answered = (): number => writes.filter(({ answers }) => answers.length > 0).length
@@ -68,7 +68,7 @@ describe('applying', () => {
     assert.deepEqual(driven.failures, [])
   })
 
-  it('ends where a snapshot takes the place of what is left', async () => {
+  it("stops when a snapshot replaces the remaining entries", async () => {
     const driven = await Driven.create(['n1', 'n2', 'n3'])
     const log = entries(12)
     const snapshot = {

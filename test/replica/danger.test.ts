@@ -13,8 +13,8 @@ const three = configurationOf(['n1', 'n2', 'n3'])
 const withLearner = configurationOf(['n1', 'n2', 'n3'], ['n4'])
 const four = configurationOf(['n1', 'n2', 'n3', 'n4'])
 
-describe('a change of members is dangerous', () => {
-  it('if a learner is promoted that is away, or far behind', () => {
+describe("a membership change is unsafe", () => {
+  it("if it promotes a learner that is unreachable or far behind", () => {
     assert.equal(dangerOf(withLearner, four, standing()), undefined)
     assert.equal(dangerOf(withLearner, four, standing({ n4: { entriesBehind: 1000 } })), undefined)
     assert.match(
@@ -27,11 +27,11 @@ describe('a change of members is dangerous', () => {
     )
   })
 
-  it('if a voter comes out of nowhere', () => {
+  it("if it adds a voter that was not a learner", () => {
     assert.match(dangerOf(three, four, standing())!.message, /n4 has nothing yet/)
   })
 
-  it('if the connected voters would be no majority', () => {
+  it("if the connected voters would not form a majority", () => {
     const away = { connected: false }
     const two = configurationOf(['n1', 'n2'])
     assert.equal(dangerOf(three, two, standing({ n3: away })), undefined, 'the one that is away goes')
@@ -39,7 +39,7 @@ describe('a change of members is dangerous', () => {
     assert.match(dangerOf(three, configurationOf(['n2', 'n3']), standing({ n2: away }))!.message, /only n3/)
   })
 
-  it('if another node is added while one that was added before is away', () => {
+  it("if it adds a node while a previously added one is unreachable", () => {
     const another = configurationOf(['n1', 'n2', 'n3'], ['n4', 'n5'])
     assert.equal(dangerOf(withLearner, another, standing()), undefined)
     assert.match(

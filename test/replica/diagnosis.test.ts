@@ -28,8 +28,8 @@ async function wait({ clock }: Driven, ms: number): Promise<void> {
   await clock.advance(ms)
 }
 
-describe('the diagnosis of a driver', () => {
-  it('logs quick puts only at the debug level', async () => {
+describe("driver diagnostics", () => {
+  it("log quick puts only at the debug level", async () => {
     const node = await Driven.leading()
     put(node)
     await wait(node, 500)
@@ -44,7 +44,7 @@ describe('the diagnosis of a driver', () => {
     )
   })
 
-  it('tells of a slow disk', async () => {
+  it("report a slow disk", async () => {
     const node = await Driven.leading()
     node.log.held = true
     put(node)
@@ -62,7 +62,7 @@ describe('the diagnosis of a driver', () => {
     assert.deepEqual(request!.stagesMs, { queue: 0, commit: 40, apply: 0 })
   })
 
-  it('names a slow follower', async () => {
+  it("name a slow follower", async () => {
     const node = await Driven.leading(THREE)
     put(node)
     await wait(node, 40)
@@ -72,7 +72,7 @@ describe('the diagnosis of a driver', () => {
     assert.deepEqual(request!.disksMs, { n1: 0, n2: 40 })
   })
 
-  it('tells of a read that waits for its confirmation', async () => {
+  it("report a read that waits for confirmation", async () => {
     const node = await Driven.leading(THREE)
     routerAt(node).submit(
       KV_METHODS.Get,
@@ -86,7 +86,7 @@ describe('the diagnosis of a driver', () => {
     assert.deepEqual(node.lines[0]!.stagesMs, { confirm: 40, read: 0 })
   })
 
-  it('tells of a slow failure', async () => {
+  it("report a slow failure", async () => {
     const node = await Driven.leading(THREE)
     put(node)
     await wait(node, 40)
@@ -94,7 +94,7 @@ describe('the diagnosis of a driver', () => {
     assert.deepEqual([node.lines[0]!.ms, typeof node.lines[0]!.error], [40, 'string'])
   })
 
-  it('tells a busy process from one that did not run', async () => {
+  it("distinguish a busy process from one that was not scheduled", async () => {
     const node = await Driven.leading()
     for (const cpuMs of [2000, 0]) {
       node.cpuMs += cpuMs
@@ -110,7 +110,7 @@ describe('the diagnosis of a driver', () => {
     )
   })
 
-  it('logs one line of a kind a second, and counts the rest', async () => {
+  it("log one line of each kind per second, and count the rest", async () => {
     const node = await Driven.leading()
     const synced = (): void => node.events.synced.listeners.forEach((listener) => listener(50))
     for (let i = 0; i < 100; i++) synced()

@@ -14,7 +14,7 @@ function writes(count: number): RecordedWrite[] {
 }
 
 describe('the followers', () => {
-  it('are told of a commit at once when nothing else is to be done, and else with the next entries', async () => {
+  it("are notified of a commit immediately when idle, and otherwise with the next entries", async () => {
     const driven = await Driven.leading(THREE)
     const { term } = driven.driver.status
     const reply = { type: 'appendReply', from: 'n2', to: 'n1', term, success: true } as const
@@ -57,7 +57,7 @@ describe('the followers', () => {
       return { driven, commit, wasTold }
     }
 
-    it('are told by the next entries, and of the last commit after a pause', async () => {
+    it("are notified with the next entries, and of the last commit after a pause", async () => {
       const { driven, commit, wasTold } = await inBurst()
       assert.equal(await commit(), false)
       await driven.clock.advance(PAUSE_MS)
@@ -65,14 +65,14 @@ describe('the followers', () => {
       assert.equal(await commit(), true, 'the burst is over')
     })
 
-    it('are told at once of a write that one of them has forwarded, because its client waits for that', async () => {
+    it("are notified immediately of a write that one of them forwarded, because its client is waiting", async () => {
       const { commit } = await inBurst()
       for (let i = 0; i < 2 * BURST_WRITES; i++) assert.equal(await commit(true), true)
     })
   })
 })
 
-describe('the clock of the core', () => {
+describe("the core's clock", () => {
   const heartbeat = {
     type: 'heartbeat',
     from: 'n2',
@@ -82,7 +82,7 @@ describe('the clock of the core', () => {
     readContext: 0,
   } as const
 
-  it('wakes a leader for its next heartbeat, whatever has come since the last one', async () => {
+  it("wakes a leader for its next heartbeat, regardless of input since the last one", async () => {
     const driven = await Driven.leading(THREE)
     await driven.clock.advance(10 * TICK_MS + 2)
     const untilTimer = (): number => Math.min(...driven.clock.timers)
@@ -106,7 +106,7 @@ describe('the clock of the core', () => {
     }
   })
 
-  it('counts what has passed before a message comes, so that a promise lasts its full time after it', async () => {
+  it("counts elapsed time before handling a message, so that a promise lasts its full duration", async () => {
     const driven = await Driven.create(THREE)
     await driven.receive(heartbeat)
     await driven.clock.advance(TICK_MS / 2)
@@ -131,7 +131,7 @@ describe('the clock of the core', () => {
 })
 
 describe('group commit', () => {
-  it('puts what is called in one turn into one append, and what comes during it into the next', async () => {
+  it("batches writes from one turn into one append, and those that arrive during it into the next", async () => {
     const driven = await Driven.leading()
     driven.log.held = true
     const before = driven.log.appends.length
@@ -158,7 +158,7 @@ describe('group commit', () => {
     assert.deepEqual(counts, [2, 2])
   })
 
-  it('has a small write go before large ones of others, and a few of those in the log at a time', async () => {
+  it("puts a small write ahead of other clients' large ones, and limits the large ones in flight", async () => {
     const driven = await Driven.leading(THREE, { maxWaitingBytes: 64 * MiB })
     const large = Array.from({ length: 9 }, (_, i) => new RecordedWrite(`large ${i}`, Buffer.alloc(MiB)))
     const appended = (): string[] =>
@@ -177,7 +177,7 @@ describe('group commit', () => {
     assert.equal(appended().slice(before).join(''), 'LsLLLLLLL', 'and goes at once when there was one')
   })
 
-  it('answers each write once, with its own result, in the order of the log', async () => {
+  it("responds to each write once, with its own result, in log order", async () => {
     const driven = await Driven.leading()
     const all = writes(50)
     for (const write of all) driven.driver.write(write)
@@ -190,7 +190,7 @@ describe('group commit', () => {
 })
 
 describe('promises', () => {
-  it('a vote leaves only when it is on disk; what asks for it, only when the own vote is', async () => {
+  it("a vote is sent only once it is on disk, and a vote request only once the candidate's own vote is", async () => {
     const driven = await Driven.create(THREE)
     driven.log.held = true
     const lastLog = { lastLogIndex: 0, lastLogTerm: 0 }
@@ -202,7 +202,7 @@ describe('promises', () => {
     assert.deepEqual(driven.takeSent(), [{ type: 'voteReply', from: 'n1', to: 'n2', term: 5, granted: true }])
   })
 
-  it('a promise made during a write waits for the write that holds it, not for the one under way', async () => {
+  it("a promise made during a write waits for the write that persists it, not the one in progress", async () => {
     const driven = await Driven.create(THREE)
     driven.log.held = true
     const lastLog = { lastLogIndex: 0, lastLogTerm: 0 }
@@ -223,7 +223,7 @@ describe('promises', () => {
     )
   })
 
-  it('a heartbeat is answered without waiting for the disk', async () => {
+  it("a heartbeat is acknowledged without waiting for the disk", async () => {
     const driven = await Driven.create(THREE)
     await driven.depose()
     await driven.clock.settle()
@@ -245,8 +245,8 @@ describe('promises', () => {
   })
 })
 
-describe('a write that fails', () => {
-  it('stops the driver: what was on its way is unknown, what waited for its turn was not executed', async () => {
+describe("a failed write", () => {
+  it("stops the driver: in-flight writes have an unknown outcome, and queued ones were not executed", async () => {
     const driven = await Driven.leading()
     driven.log.held = true
     const [underWay, queued, late] = writes(3)
@@ -269,7 +269,7 @@ describe('a write that fails', () => {
     assert.equal(driven.clock.timerCount, 0)
   })
 
-  it('keeps its promises to itself', async () => {
+  it("does not send its promises", async () => {
     const driven = await Driven.create(THREE)
     driven.log.held = true
     await driven.receive({ type: 'vote', from: 'n2', to: 'n1', term: 5, lastLogIndex: 0, lastLogTerm: 0 })
@@ -279,7 +279,7 @@ describe('a write that fails', () => {
     assert.equal(driven.failures.length, 1)
   })
 
-  it('during a stop is reported: that was no clean end', async () => {
+  it("during shutdown is reported as an unclean stop", async () => {
     const driven = await Driven.leading()
     driven.log.held = true
     const [write] = writes(1)
@@ -295,7 +295,7 @@ describe('a write that fails', () => {
 })
 
 describe('stop', () => {
-  it('answers everything at once, waits for the write under way, and then is silent', async () => {
+  it("responds to everything immediately, waits for the write in progress, then sends nothing", async () => {
     const driven = await Driven.leading()
     driven.log.held = true
     const [underWay, queued] = writes(2)
@@ -316,7 +316,7 @@ describe('stop', () => {
     assert.equal(driven.clock.timerCount, 0)
   })
 
-  it('refuses stale reads too, and takes no message', async () => {
+  it("refuses stale reads too, and ignores messages", async () => {
     const driven = await Driven.leading()
     await driven.driver.stop()
     const read = new RecordedRead('k', new DiskError('the state is closed'))
@@ -328,7 +328,7 @@ describe('stop', () => {
 })
 
 describe('limits', () => {
-  it('refuses more proposals than may wait, by number and by bytes, as not executed', async () => {
+  it("refuses proposals beyond the count and byte limits as not executed", async () => {
     const driven = await Driven.leading(['n1'], { maxWaitingProposals: 3, maxWaitingBytes: 1000 })
     driven.log.held = true
     const all = writes(4)
@@ -358,7 +358,7 @@ describe('limits', () => {
     assert.ok(after.succeeded, 'what was answered waits no longer')
   })
 
-  it('refuses more reads than may wait, and counts those that were answered no longer', async () => {
+  it("refuses reads beyond the limit, and stops counting completed ones", async () => {
     const driven = await Driven.leading(THREE, { maxWaitingProposals: 2 })
     const reads = [1, 2, 3].map(() => new RecordedRead('k'))
     for (const read of reads) driven.driver.read(read)
@@ -380,7 +380,7 @@ describe('limits', () => {
     assert.equal(next.code, undefined)
   })
 
-  it('serves stale reads a while at a time, and refuses more of them than may wait', async () => {
+  it("serves stale reads in time slices, and refuses those beyond the limit", async () => {
     const driven = await Driven.leading(['n1'], { maxWaitingProposals: 2 })
     const get = driven.machine.get.bind(driven.machine)
     driven.machine.get = (key) => (driven.clock.spend(10), get(key))
@@ -397,7 +397,7 @@ describe('limits', () => {
     )
   })
 
-  it('refuses proposals while too much state waits for its checkpoint', async () => {
+  it("refuses proposals while too much state is waiting for a checkpoint", async () => {
     const driven = await Driven.leading(['n1'], { maxUnwrittenBytes: 30 })
     const [first, second, third] = writes(3)
     driven.driver.write(first!)
@@ -410,7 +410,7 @@ describe('limits', () => {
     assert.ok(third!.succeeded, 'the checkpoint made room')
   })
 
-  it('applies nothing while too much state waits for its checkpoint, whoever leads', async () => {
+  it("stops applying while too much state is waiting for a checkpoint, whichever node is leader", async () => {
     const driven = await Driven.create(['n1', 'n2', 'n3'], { maxUnwrittenBytes: 500 })
     const leads = { term: 1, from: 'n2', to: 'n1' } as const
     const commands = Array.from({ length: 4 }, (_, i) => new RecordedWrite(`k${i}`, 'v'.repeat(800)))
@@ -435,7 +435,7 @@ describe('limits', () => {
 })
 
 describe('a leader that steps down', () => {
-  it('answers what is queued as not executed, what is in the log as unknown, and reads in a round as refused', async () => {
+  it("fails queued writes as not executed and logged writes as unknown, and refuses reads in a round", async () => {
     const driven = await Driven.leading(THREE)
     driven.log.held = true
     const [inLog, queued] = writes(2)
@@ -458,7 +458,7 @@ describe('a leader that steps down', () => {
     assert.deepEqual(driven.failures, [])
   })
 
-  it('redirects from then on to the new leader, whose address it was told', async () => {
+  it("then redirects to the new leader at its reported address", async () => {
     const driven = await Driven.leading(THREE)
     await driven.depose()
     await driven.depose()
@@ -472,8 +472,8 @@ describe('a leader that steps down', () => {
   })
 })
 
-describe('a state that cannot be read', () => {
-  it('refuses every read of the round, once, and stops the node', async () => {
+describe("an unreadable state", () => {
+  it("fails every read in the round once, and stops the node", async () => {
     const driven = await Driven.leading()
     const error = new DiskError('the state is broken')
     const reads = [new RecordedRead('k'), new RecordedRead('k', error), new RecordedRead('k')]
@@ -490,7 +490,7 @@ describe('a state that cannot be read', () => {
     assert.deepEqual(driven.failures, [error])
   })
 
-  it('what is no failure of the disk is a broken invariant', async () => {
+  it("treats any error other than a disk failure as a broken invariant", async () => {
     const driven = await Driven.leading()
     const read = new RecordedRead('k', new TypeError('a mistake'))
     driven.driver.readApplied(read)
@@ -499,8 +499,8 @@ describe('a state that cannot be read', () => {
   })
 })
 
-describe('a flood of writes beside an occasional one', () => {
-  it('goes into the log batch by batch, also if the followers are far away', async () => {
+describe("a flood of writes alongside an occasional write", () => {
+  it("is appended batch by batch, even with high latency to the followers", async () => {
     const driven = await Driven.leading(['n1', 'n2', 'n3'], { maxWaitingProposals: 1000 })
     const { data, kind } = new RecordedWrite('k')
     for (let i = 0; i <= 500; i++) driven.driver.write({ data, kind, session: i < 500 ? 1 : 2 })

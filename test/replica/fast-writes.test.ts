@@ -57,7 +57,7 @@ describe('a follower', () => {
     return driven
   }
 
-  it('holds a write for its leader once that is on its disk, and none with the same key', async () => {
+  it("holds a write for its leader once it is on disk, but not another with the same key", async () => {
     const driven = await following()
     const client = new Client()
     driven.log.held = true
@@ -131,7 +131,7 @@ describe('a leader', () => {
     return { driven, client, session: client.session }
   }
 
-  it('says that it holds a write once that is in the log on its disk, and answers when it is applied', async () => {
+  it("reports holding a write once it is in the log on disk, and responds when it is applied", async () => {
     const { driven, client, session } = await leading()
     driven.log.held = true
     driven.driver.write(client.write(1, session, 'a'))
@@ -143,7 +143,7 @@ describe('a leader', () => {
     assert.equal(client.holdings[0]?.quorum, 1)
   })
 
-  it('holds no write while an entry before it may end its session', async () => {
+  it("does not hold a write while an earlier entry may end its session", async () => {
     const { driven, client, session } = await leading()
     driven.log.held = true
     const data = encodeSessionChange({ type: 'close', session })
@@ -155,7 +155,7 @@ describe('a leader', () => {
     assert.deepEqual(client.heard, ['1 written at 1', '2 refused: SESSION_EXPIRED'])
   })
 
-  it('holds no write while an entry before it may take the right to it', async () => {
+  it("does not hold a write while an earlier entry may revoke permission for it", async () => {
     const { driven, client, session } = await leading()
     driven.log.held = true
     const { data } = fastPut(session, 1, 'b')
@@ -167,7 +167,7 @@ describe('a leader', () => {
     assert.deepEqual(client.heard, ['1 written at 2', '2 written at 3'])
   })
 
-  it('holds no write of a session that belongs to another user: it is refused when it is applied', async () => {
+  it("does not hold a write in another user's session: it is refused when applied", async () => {
     const { driven } = await leading()
     const client = new Client()
     const data = withUser(encodeSessionChange({ type: 'open', ttlMs: 0 }), 'bob')
@@ -183,7 +183,7 @@ describe('a leader', () => {
     assert.deepEqual(client.heard, ['0 written at 1', '1 refused: SESSION_EXPIRED'])
   })
 
-  it('promises nothing to a session that has no room for the answer', async () => {
+  it("promises nothing to a session that has no room for the response", async () => {
     const { driven, client, session } = await leading()
     const operation = { type: 'put', key: Buffer.from('k'), value: Buffer.from('v') } as const
     for (let sequence = 1; sequence <= KV_LIMITS.maxResponsesPerSession; sequence++) {
@@ -198,7 +198,7 @@ describe('a leader', () => {
     assert.deepEqual(client.heard, ['5000 refused: RESOURCE_EXHAUSTED'])
   })
 
-  it('lets reads of everything and of the keys of leases wait for all writes that it holds', async () => {
+  it("makes reads of all keys and of a lease's keys wait for all held writes", async () => {
     const { driven, client, session } = await leading(THREE)
     driven.driver.write(client.write(1, session, 'a'))
     await driven.clock.settle()
@@ -211,7 +211,7 @@ describe('a leader', () => {
     assert.equal(driven.fastWrites.entryBefore({ ...call, leases: { ...leases, keys: false } }), 0)
   })
 
-  it('answers no read of the key before the write is applied, and others at once', async () => {
+  it("delays reads of the key until the write is applied, and serves other reads immediately", async () => {
     const { driven, client, session } = await leading(THREE)
     driven.driver.write(client.write(1, session, 'a'))
     await driven.clock.settle()
@@ -240,7 +240,7 @@ describe('a leader', () => {
     assert.deepEqual([client.heard, reply.index], [['1 held'], reply.leaderCommit + 1])
   })
 
-  it('serves no read of a held key that is confirmed in the cycle in which it steps down', async () => {
+  it("does not serve a read of a held key that is confirmed in the cycle in which it steps down", async () => {
     const { driven, client, session } = await leading(THREE)
     driven.driver.write(client.write(1, session, 'a'))
     await driven.clock.settle()
@@ -252,7 +252,7 @@ describe('a leader', () => {
     assert.deepEqual([held.code, held.answers.length, other.answers], ['NOT_LEADER', 1, [undefined]])
   })
 
-  it('refuses the reads that wait when another node leads: that one knows what is done', async () => {
+  it("refuses waiting reads when another node becomes leader: only that node knows the outcome", async () => {
     const { driven, client, session } = await leading(THREE)
     driven.driver.write(client.write(1, session, 'a'))
     await driven.clock.settle()

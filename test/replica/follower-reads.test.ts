@@ -26,8 +26,8 @@ async function replyWith(driven: Driven, index: number): Promise<void> {
   await driven.receive(readIndexReply({ context: request.context, index, leaderCommit: index }))
 }
 
-describe('the driver of a follower', () => {
-  it('asks once for the reads of a turn, and serves them when it has applied the index', async () => {
+describe("a follower's driver", () => {
+  it("sends one request for all reads in a turn, and serves them once it has applied the index", async () => {
     const driven = await following()
     const reads = [new RecordedRead('a'), new RecordedRead('b')]
     for (const read of reads) driven.driver.read(read)
@@ -54,7 +54,7 @@ describe('the driver of a follower', () => {
     assert.deepEqual([gathered.code, later.code, driven.takeSent()], ['NOT_LEADER', 'NOT_LEADER', []])
   })
 
-  it('leaves the time to live of leases to the leader', async () => {
+  it("leaves lease TTLs to the leader", async () => {
     const driven = await following()
     const codes: string[] = []
     const leases = { leases: [7n], renew: false, keys: false }

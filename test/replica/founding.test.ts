@@ -23,7 +23,7 @@ describe('a node with an empty disk', () => {
     return took === 2
   }
 
-  it('founds a cluster once all others have said that they are new, too, and no sooner', async () => {
+  it("founds a cluster only once all other nodes report that they are new too", async () => {
     const [two, three] = [
       { id: 'n2', isNew: true },
       { id: 'n3', isNew: true },
@@ -32,7 +32,7 @@ describe('a node with an empty disk', () => {
     assert.equal(await takesPart([two, three]), true)
   })
 
-  it('tells whom it waits for, and again when one of them has come', async () => {
+  it("reports which nodes it is waiting for, and again when one of them connects", async () => {
     const fixture = new Fixture()
     fixture.isNew = true
     await fixture.restart()
@@ -42,11 +42,11 @@ describe('a node with an empty disk', () => {
     assert.deepEqual(missing, ['waiting for n2, n3', 'waiting for n3'])
   })
 
-  it('takes part if one that has taken part knows its disk', async () => {
+  it("participates if a node that has participated knows its disk", async () => {
     assert.equal(await takesPart([{ id: 'n2', isNew: false }]), true)
   })
 
-  it('takes part if one that knows its disk does so later: n3 may have gone since it met that one', async () => {
+  it("participates if a node that knows its disk does so later: n3 may have left since meeting that node", async () => {
     assert.equal(await takesPart([{ id: 'n2', isNew: true }], 1), true)
   })
 })

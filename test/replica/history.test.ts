@@ -67,8 +67,8 @@ function queue() {
 
 const COMPACTED: ErrorDetail = { ...refusal('COMPACTED', 'in words'), oldestRevision: 5 }
 
-describe('reads of the past', () => {
-  it('that cost nothing are answered at once, refusals with the oldest revision', () => {
+describe("historical reads", () => {
+  it("complete immediately if they cost nothing, and refusals include the oldest revision", () => {
     const { reads } = queue()
     const [one, other] = [new Call(), new Call()]
     reads.begin(new SlowRead(0), one)
@@ -78,7 +78,7 @@ describe('reads of the past', () => {
     assert.deepEqual(other.answers, [{ ...detail, oldestRevision: 5 }])
   })
 
-  it('take turns: a long one holds up nobody', async () => {
+  it("take turns, so a long one does not block the others", async () => {
     const { clock, reads } = queue()
     const order: string[] = []
     const begin = (name: string, pieces: number): void => {
@@ -94,7 +94,7 @@ describe('reads of the past', () => {
     assert.deepEqual(order, ['shorter', 'short', 'middling', 'long'])
   })
 
-  it('are refused where too many wait, or the node stops', async () => {
+  it("are refused when too many are waiting or the node stops", async () => {
     const { clock, reads } = queue()
     const waiting = Array.from({ length: 1000 }, () => new Call())
     for (const reply of waiting) reads.begin(new SlowRead(2, COMPACTED), reply)
@@ -108,7 +108,7 @@ describe('reads of the past', () => {
     for (const { answers } of waiting) assert.deepEqual(answers, [STOPPING])
   })
 
-  it('take turns by connection, and are not refused for those of another', async () => {
+  it("take turns by connection, and are not refused because of another connection's reads", async () => {
     const { clock, reads } = queue()
     const flood = Array.from({ length: 1001 }, () => Object.assign(new Call(), { connection: 1 }))
     for (const call of flood) reads.begin(new SlowRead(5), call)
@@ -120,7 +120,7 @@ describe('reads of the past', () => {
     assert.equal(before, 0)
   })
 
-  it('stop when their client has gone', async () => {
+  it("stop when their client disconnects", async () => {
     const { clock, failures, reads } = queue()
     const call = Object.assign(new Call(), { congested: false })
     reads.begin(new SlowRead(2, new Error('it was read to its end')), call)
@@ -129,7 +129,7 @@ describe('reads of the past', () => {
     assert.deepEqual([failures, call.answers.length], [[], 1])
   })
 
-  it('end the node where history cannot be read, and are answered when it stops', async () => {
+  it("stop the node if history is unreadable, and get a response when it stops", async () => {
     const { clock, failures, reads } = queue()
     const error = new Error('damaged')
     const [one, other] = [new Call(), new Call()]
@@ -164,7 +164,7 @@ describe('compaction by the leader', () => {
     }
   }
 
-  it('comes at intervals, where there is something to compact', async () => {
+  it("runs periodically if there is something to compact", async () => {
     const { clock, machine, schedule: compaction } = schedule()
     assert.equal(compaction.due(), undefined)
     await clock.advance(COMPACTION_INTERVAL_MS)
@@ -177,7 +177,7 @@ describe('compaction by the leader', () => {
     assert.equal(compaction.due(), 7)
   })
 
-  it('comes sooner where history takes far more space than it may', async () => {
+  it("runs sooner if history far exceeds its space limit", async () => {
     const { clock, machine, schedule: compaction } = schedule({ maxHistoryBytes: 100 })
     await clock.advance(COMPACTION_INTERVAL_MS)
     assert.equal(compaction.due(), 7)
@@ -189,7 +189,7 @@ describe('compaction by the leader', () => {
     assert.equal(compaction.due(), 9)
   })
 
-  it('leaves a revision that a client reads page by page, for a while and within bounds', async () => {
+  it("keeps a revision that a client is paging through, for a limited time and within bounds", async () => {
     const { clock, machine, schedule: compaction } = schedule({ maxHistoryBytes: 100 })
     const asked: RetentionPolicy[] = []
     let forced: number | undefined
@@ -215,7 +215,7 @@ describe('compaction by the leader', () => {
     assert.equal(compaction.due(), 7)
   })
 
-  it('waits for the archive, as far as the space allows', async () => {
+  it("waits for the archive as long as space allows", async () => {
     const { clock, machine, schedule: compaction } = schedule()
     let forced = 0
     machine.compactionTarget = ({ historyMs }: RetentionPolicy) => (historyMs === Infinity ? forced : 7)
@@ -242,7 +242,7 @@ describe('compaction by the leader', () => {
     assert.equal(compaction.due(), undefined)
   })
 
-  it('goes through the log, with a time stamp', async () => {
+  it("goes through the log, with a timestamp", async () => {
     const driven = await Driven.leading()
     for (let i = 0; i < 5; i++) driven.driver.write(new RecordedWrite('k', `${i}`))
     driven.compactTo = 3

@@ -4,7 +4,7 @@ import { CLOCK_DRIFT } from '../../src/clock.ts'
 import { leaseMsOf } from '../../src/replica/replica.ts'
 
 describe('a lease', () => {
-  it('is over before the promise is, although the leader’s clock is as slow as it may be', () => {
+  it("expires before the promise does, even if the leader's clock is as slow as allowed", () => {
     for (const tickMs of [1, 4, 20, 100]) {
       for (const electionTicks of [5, 20, 50, 200]) {
         // The first tick may come right after the promise.

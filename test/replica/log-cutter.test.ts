@@ -45,15 +45,15 @@ class Setting {
   }
 }
 
-describe('the cut of the log', () => {
-  it('is behind the checkpoint, and leaves so much; once for each checkpoint', () => {
+describe("log trimming", () => {
+  it("stays behind the checkpoint by the configured amount, and runs once per checkpoint", () => {
     const setting = new Setting()
     assert.equal(setting.cutAt(5), undefined)
     assert.equal(setting.cutAt(100), 90)
     assert.equal(setting.cutter.due(), undefined)
   })
 
-  it('leaves what a follower lacks that is being brought a snapshot, and until it has caught up', () => {
+  it("keeps the entries needed by a follower that is receiving a snapshot, until it catches up", () => {
     const setting = new Setting()
     setting.heldIndex = 40
     assert.equal(setting.cutAt(100), 40)
@@ -68,7 +68,7 @@ describe('the cut of the log', () => {
     assert.equal(setting.cutAt(500), 490, 'and is a follower like any other')
   })
 
-  it('gives up a follower that gets on no further: it is gone, and the disk is not filled for it', () => {
+  it("gives up on a follower that makes no progress, rather than fill the disk for it", () => {
     const setting = new Setting()
     setting.follower.matchIndex = 40
     setting.cutter.snapshotSent('n2')
@@ -85,13 +85,13 @@ describe('the cut of the log', () => {
     assert.equal(setting.cutAt(700), 690)
   })
 
-  it('does not wait for one of those that were brought no snapshot', () => {
+  it("does not wait for a follower that was not sent a snapshot", () => {
     const setting = new Setting()
     setting.follower.matchIndex = 1
     assert.equal(setting.cutAt(100), 90)
   })
 
-  it('waits no longer where this node does not lead any more, or too much is kept already', () => {
+  it("stops waiting if this node is no longer leader or already retains too much", () => {
     for (const change of [{ leads: false }, { bytes: 513 * MiB }]) {
       const setting = new Setting()
       setting.follower.matchIndex = 40

@@ -55,7 +55,7 @@ function writerOn(log: SlowLog): { writer: LogWriter; told: { id: number | undef
 }
 
 describe('the log writer', () => {
-  it('sends what promises a write when it is on the disk, and at once where nothing is on its way', async () => {
+  it("sends a promise once its write is on disk, or immediately if no write is in flight", async () => {
     const log = new SlowLog()
     const { writer, told } = writerOn(log)
     assert.deepEqual(writer.promise([promise(1)]), [promise(1)])
@@ -68,7 +68,7 @@ describe('the log writer', () => {
     assert.deepEqual(told, [{ id: 1, terms: [1, 1] }])
   })
 
-  it('writes what came meanwhile in one batch, a reset by itself, and promises with the last', async () => {
+  it("batches the writes that arrived meanwhile, writes a reset separately, and sends promises with the last", async () => {
     const log = new SlowLog()
     const { writer, told } = writerOn(log)
     writer.add(write(1, 1))
@@ -89,7 +89,7 @@ describe('the log writer', () => {
     )
   })
 
-  it('drops the promises of a term that ends within their batch: what they acknowledge may be replaced in it', async () => {
+  it("drops the promises of a term that ends within their batch, which may overwrite what they acknowledge", async () => {
     const log = new SlowLog()
     const { writer, told } = writerOn(log)
     writer.add(write(1, 1))

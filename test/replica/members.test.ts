@@ -26,8 +26,8 @@ function placed(index: number, configuration: Configuration) {
   return { index, configuration }
 }
 
-describe('the members', () => {
-  it('keep a node that is being removed until that is committed', () => {
+describe("the member list", () => {
+  it("keeps a node that is being removed until the removal is committed", () => {
     const members = founded()
     let changes = 0
     members.onChange(() => changes++)
@@ -41,8 +41,8 @@ describe('the members', () => {
   })
 })
 
-describe('the address of a member', () => {
-  it('is that of this node’s own settings until somebody sets one for all', () => {
+describe("a member's address", () => {
+  it("comes from this node's own settings until one is set cluster-wide", () => {
     const members = founded()
     const change = (index: number, ...changes: MemberChange[]): void => {
       const next = changed(members.configuration, changes) as Configuration
@@ -104,8 +104,8 @@ class Leading {
   }
 }
 
-describe('changes of members', () => {
-  it('are answered when they are committed', async () => {
+describe("membership changes", () => {
+  it("complete when they are committed", async () => {
     const leading = new Leading()
     let answered = false
     const answer = leading.ask('remove', 'n3').finally(() => (answered = true))
@@ -118,7 +118,7 @@ describe('changes of members', () => {
     assert.equal(await answer, undefined)
   })
 
-  it('have an unknown outcome if the leader loses its office', async () => {
+  it("have an unknown outcome if the leader steps down", async () => {
     const leading = new Leading()
     const answer = leading.ask('remove', 'n3')
     await new Promise(setImmediate)
@@ -133,7 +133,7 @@ describe('changes of members', () => {
     assert.deepEqual(leading.asked, [])
   })
 
-  it('move a member only if the node that has moved has its disk', async () => {
+  it("move a member only if the relocated node has that member's disk", async () => {
     const leading = new Leading()
     leading.incarnations.set('n3', 33)
     const moved = { peerAddress: 'elsewhere:1', incarnation: 34 }
@@ -144,7 +144,7 @@ describe('changes of members', () => {
     assert.equal(leading.asked.length, 1)
   })
 
-  it('are refused in words', async () => {
+  it("are refused with an explanation", async () => {
     const leading = new Leading()
     const messages = [
       leading.ask('dance', 'n2'),
@@ -170,7 +170,7 @@ describe('changes of members', () => {
     )
   })
 
-  it('wait until all nodes know them: an older one would stop at their log entry', async () => {
+  it("wait until all nodes support them: an older node would stop at their log entry", async () => {
     const leading = new Leading()
     leading.machine.featureLevel = 0
     leading.old = ['n2']
@@ -186,7 +186,7 @@ describe('changes of members', () => {
     assert.equal(leading.asked.length, 1)
   })
 
-  it('let no node in that cannot apply what the log may have', async () => {
+  it("do not admit a node that cannot apply entries the log may contain", async () => {
     const leading = new Leading()
     const given = { incarnation: 5, peerAddress: 'n4:8001' }
     const refusal = await leading.ask('learner', 'n4', { ...given, featureLevel: 0 })
@@ -197,7 +197,7 @@ describe('changes of members', () => {
     assert.equal(leading.asked.length, 1)
   })
 
-  it('put a new data directory in the place of the old one, as a learner', async () => {
+  it("replace the old data directory with a new one, as a learner", async () => {
     const leading = new Leading()
     void leading.ask('replace', 'n3')
     await new Promise(setImmediate)
@@ -205,7 +205,7 @@ describe('changes of members', () => {
     assert.deepEqual(leading.asked, [[{ type: 'learner', id: 'n3', contact }]])
   })
 
-  it('tell a new node the disks of the founders: it would take an empty one under the id of one for its disk', async () => {
+  it("give a new node the founders' incarnations, so that it does not accept an empty disk under a founder's ID", async () => {
     const leading = new Leading()
     for (const [place, id] of ['n1', 'n2', 'n3', 'n4'].entries()) leading.incarnations.set(id, place + 11)
     void leading.ask('learner', 'n4', { peerAddress: 'n4:8001' })

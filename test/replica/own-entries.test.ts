@@ -31,8 +31,8 @@ function leader(stampMs: number, revision?: number, levels = { common: 0 }) {
   return { due, stamp, applied, state, pass: (ms: number) => clock.pass(ms) }
 }
 
-describe('the identity of a cluster', () => {
-  it('is proposed once per term, as soon as a node leads and all members know the level', () => {
+describe("the cluster identity", () => {
+  it("is proposed once per term, as soon as a node is leader and all members support the level", () => {
     const levels = { common: Level.EtcdRules as number }
     const own = ownEntries(
       new ManualClock(),
@@ -52,8 +52,8 @@ describe('the identity of a cluster', () => {
   })
 })
 
-describe('the time stamps of a leader', () => {
-  it('go on from the last one in the log, often where there is work, seldom where there is none', () => {
+describe("a leader's timestamps", () => {
+  it("continue from the last one in the log, frequently when busy and rarely when idle", () => {
     const { stamp, pass } = leader(100)
     pass(BUSY_STAMP_MS)
     assert.equal(stamp(false), 100 + BUSY_STAMP_MS, 'a new leader takes itself for busy')
@@ -75,7 +75,7 @@ describe('the time stamps of a leader', () => {
     assert.equal(stamp(true), 100 + MAX_STAMP_STEP_MS + BUSY_STAMP_MS)
   })
 
-  it('come with the compactions that are due, and end when it does not lead any more', () => {
+  it("carry compactions that are due, and stop when leadership is lost", () => {
     const { due, pass } = leader(0, 7)
     pass(IDLE_STAMP_MS)
     const [, compaction] = due()
@@ -86,7 +86,7 @@ describe('the time stamps of a leader', () => {
 })
 
 describe('the feature level', () => {
-  it('is raised once when all members know a higher one, and by the next leader if that was lost', () => {
+  it("is raised once when all members support a higher one, and by the next leader if that entry was lost", () => {
     const n2 = { id: 'n2', connected: true, featureLevel: 0 }
     const n3 = { id: 'n3', connected: false, featureLevel: 1 }
     const levels = new FeatureLevels(1, { machine: {} as StateMachine }, () => [n2, n3])

@@ -8,14 +8,14 @@ import type { Start } from '../../src/wire/hello.ts'
 import { ELECTION_MS, Fixture, n2, PROMISE, REPLY, starts } from './support/peers-of-n1.ts'
 
 describe('peers', () => {
-  it('are admitted and remembered when they come for the first time, and known again', async () => {
+  it("are admitted and remembered on first contact, and recognized later", async () => {
     const { peers, incarnations } = await Fixture.begin()
     assert.equal(await peers.admit(n2(7)), undefined)
     assert.deepEqual([...incarnations], [['n2', 7]])
     assert.equal(await peers.admit(n2(7)), undefined)
   })
 
-  it('of an older release are refused once the log may have entries that they do not know', async () => {
+  it("running an older release are refused once the log may have entries they do not support", async () => {
     const { machine, peers } = await Fixture.begin()
     const older = { ...n2(7), featureLevel: 0 }
     assert.equal(await peers.admit(older), undefined)
@@ -37,7 +37,7 @@ describe('peers', () => {
     assert.deepEqual([...incarnations], [['n2', 7]], 'and the old one stays known')
   })
 
-  it('that lost their disk take their old place once that is committed, and their old starts are forgotten', async () => {
+  it("that lost their disk take their old place once that is committed, and their old starts are forgotten", async () => {
     const fixture = await Fixture.begin()
     const { clock, incarnations, members, peers } = fixture
     await clock.advance(ELECTION_MS)
@@ -62,7 +62,7 @@ describe('peers', () => {
     assert.notEqual(await peers.admit(n2(7, starts(1, 2, 3))), undefined, 'the old disk does not come back')
   })
 
-  it('that have their old disk back do not give their place to the new one that they had for a while', async () => {
+  it("that have their old disk back are not displaced by the new disk they used for a while", async () => {
     const fixture = await Fixture.begin()
     const { clock, peers } = fixture
     await clock.advance(ELECTION_MS)
@@ -72,7 +72,7 @@ describe('peers', () => {
     assert.equal(peers.renewed('n2'), undefined)
   })
 
-  it('that took their old place are known after a restart, before it is clear again that this was committed', async () => {
+  it("that took their old place are recognized after a restart, before the commit is confirmed again", async () => {
     const fixture = await Fixture.begin()
     const { members, incarnations } = fixture
     const [before, after] = [7, 8].map((incarnation, place) => {
@@ -90,7 +90,7 @@ describe('peers', () => {
     assert.notEqual(await fixture.peers.admit(n2(7)), undefined)
   })
 
-  it('that come at once under one name are not both the first', async () => {
+  it("that connect concurrently under one name are not both treated as the first", async () => {
     const { peers } = await Fixture.begin()
     const [first, second] = await Promise.all([7, 8].map((incarnation) => peers.admit(n2(incarnation))))
     assert.equal(first, undefined)
@@ -119,7 +119,7 @@ describe('peers', () => {
     assert.deepEqual(taken.join(), '1,2,3')
   })
 
-  it('that cannot be written down do not count, and end the node', async () => {
+  it("that cannot be persisted do not count, and stop the node", async () => {
     const { peers, failures, disk, clock } = await Fixture.begin()
     await clock.advance(ELECTION_MS)
     disk.replaceFile = () => Promise.reject(new DiskError('the disk has failed'))
@@ -130,25 +130,25 @@ describe('peers', () => {
   })
 })
 
-describe('a data directory is an older copy of itself', () => {
+describe("a data directory is an older copy", () => {
   const known: Start = { count: 2, random: 2, logBatch: 15 }
 
-  it('if it never got as far as the start that is known', () => {
+  it("if it never reached the known start", () => {
     assert.equal(isOlderCopy(starts(1), known), true)
   })
 
-  it('if its start of the same count is another one, however often it was started since', () => {
+  it("if its start with the same count differs, however often it has started since", () => {
     assert.equal(isOlderCopy(starts(1, 3), known), true)
     assert.equal(isOlderCopy(starts(1, 3, 4, 5), known), true)
   })
 
-  it('if its log was shorter at the next start than is known: a snapshot of a machine that ran on', () => {
+  it("if its log was shorter than known at the next start, as with a snapshot of a machine that kept running", () => {
     const next = { count: 3, random: 3 }
     assert.equal(isOlderCopy([...starts(1, 2), { ...next, logBatch: 14 }], known), true)
     assert.equal(isOlderCopy([...starts(1, 2), { ...next, logBatch: 15 }], known), false)
   })
 
-  it('and not if it has gone on from there, or keeps no starts', () => {
+  it("but not if it continued from there or does not record starts", () => {
     assert.equal(isOlderCopy(starts(1, 2), known), false)
     assert.equal(isOlderCopy(starts(1, 2, 3, 4), known), false)
     assert.equal(isOlderCopy(starts(1, 2, 3, 4, 5).slice(3), known), false)
@@ -157,7 +157,7 @@ describe('a data directory is an older copy of itself', () => {
 })
 
 describe('a peer on an older copy', () => {
-  it('is refused, and told what that means for it', async () => {
+  it("is refused with an explanation of the consequences", async () => {
     const fixture = await Fixture.begin()
     await fixture.meet(starts(1, 2))
     for (const copy of [starts(1), starts(1, 3)]) {
@@ -168,7 +168,7 @@ describe('a peer on an older copy', () => {
     assert.equal(await fixture.refusal(starts(1, 2, 3)), undefined, 'and the newest one is welcome')
   })
 
-  it('is known over restarts of who knows it: also how far its log was when it went', async () => {
+  it("is detected across this node's restarts, including by its log position when it disconnected", async () => {
     const fixture = await Fixture.begin()
     await fixture.meet(starts(1))
     await fixture.hear(12)
@@ -179,7 +179,7 @@ describe('a peer on an older copy', () => {
     assert.equal(await fixture.refusal([...starts(1), { count: 2, random: 2, logBatch: 12 }]), undefined)
   })
 
-  it('with which a majority has gone on, while this node was away, is left alone: this node stops', async () => {
+  it("is left alone if a majority continued with it while this node was down: this node stops", async () => {
     const fixture = await Fixture.begin()
     await fixture.meet(starts(1, 2))
     await fixture.restart()
@@ -192,7 +192,7 @@ describe('a peer on an older copy', () => {
     )
   })
 
-  it('is refused for good only once it is clear who has the majority', async () => {
+  it("is refused permanently only once it is clear who has the majority", async () => {
     const fixture = await Fixture.begin()
     const { peers, clock } = fixture
     await fixture.meet(starts(1, 2))
@@ -208,7 +208,7 @@ describe('a peer on an older copy', () => {
 })
 
 describe('a node on an older copy', () => {
-  it('stops where a peer says so, and says what to do', async () => {
+  it("stops when a peer reports it, and explains what to do", async () => {
     const { peers, failures, clock } = await Fixture.begin()
     await clock.advance(ELECTION_MS)
     peers.judged('n3', 'olderCopy')
@@ -220,7 +220,7 @@ describe('a node on an older copy', () => {
     )
   })
 
-  it('takes its start back if nothing of it has counted: the newest copy is welcome then', async () => {
+  it("rolls back its start if nothing from it has counted, so the newest copy is still accepted", async () => {
     const fixture = await Fixture.begin()
     assert.equal(fixture.peers.lastWord(1)?.verdict, 'withdrawn')
     assert.equal(fixture.peers.lastWord(2), undefined, 'it may have voted')
@@ -240,7 +240,7 @@ describe('a node on an older copy', () => {
     )
   })
 
-  it('with which the cluster has gone on says so until who was left behind is back', async () => {
+  it("with which the cluster has continued reports this until the node left behind returns", async () => {
     const fixture = await Fixture.begin()
     assert.equal(fixture.peers.alarm, undefined)
     fixture.peers.judged('n3', 'leftBehind')
@@ -257,7 +257,7 @@ describe('a node on an older copy', () => {
     assert.equal(fixture.peers.alarm, undefined)
   })
 
-  it('gives and takes no promise before every peer that runs had time to say so', async () => {
+  it("neither makes nor accepts promises until every running peer has had time to report it", async () => {
     const { peers } = await Fixture.begin()
     const takesPart = (): boolean => {
       let heard = false

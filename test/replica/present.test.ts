@@ -29,14 +29,14 @@ function read(keys: readonly string[], maxBytes: number) {
   return { entries, looks: machine.looks }
 }
 
-describe('the present of many keys', () => {
-  it('is given up as soon as the answer is too large: what is beyond is not read', () => {
+describe("a read of many current values", () => {
+  it("stops as soon as the response is too large, without reading further", () => {
     const { entries, looks } = read(Array<string>(10_000).fill('k'), 4 * MiB)
     assert.equal(entries, undefined)
     assert.ok(looks > 1000 && looks < 1050, `${looks} of 10,000 keys were read`)
   })
 
-  it('may have just as many bytes as is said, also where keys are not there', () => {
+  it("may be exactly the size limit, even with missing keys", () => {
     const keys = ['a', 'none', 'b', 'none']
     const { entries } = read(keys, MiB)
     assert.deepEqual(
@@ -48,7 +48,7 @@ describe('the present of many keys', () => {
     assert.equal(read(keys, size - 1).entries, undefined)
   })
 
-  it('is answered for one key alone, whatever its size', () => {
+  it("always succeeds for a single key, whatever its size", () => {
     assert.equal(read(['k'], 10).entries?.[0]?.value.length, 4000)
     assert.equal(read(['none'], 0).entries?.length, 1)
   })
@@ -81,7 +81,7 @@ describe('a write of many pairs', () => {
     return { proposed, refused }
   }
 
-  it('has as many as a request may have, and no more', () => {
+  it("accepts up to the per-request limit, and no more", () => {
     const { proposed, refused } = write(MAX_REQUEST_ITEMS)
     assert.deepEqual([proposed.map(({ kind }) => kind), refused], [[EntryKind.Command], []])
     const more = write(MAX_REQUEST_ITEMS + 1)

@@ -44,7 +44,7 @@ function entry(index: number): LogEntry {
 const ANY: PendingWrite = { kind: EntryKind.Command, data: new Uint8Array(0) }
 
 describe('proposals', () => {
-  it('are answered in the order of the log, each by its own entry', () => {
+  it("complete in log order, each with its own entry", () => {
     const ended: string[] = []
     const waiting = proposals()
     for (const name of ['a', 'b']) waiting.add(call(name, ended))
@@ -67,7 +67,7 @@ describe('proposals', () => {
     assert.deepEqual(ended, ['a: not executed'])
   })
 
-  it('lost with the leadership: unknown where they stand in the log, not executed where they do not', () => {
+  it("pending when leadership is lost have an unknown outcome if logged, and were otherwise not executed", () => {
     const ended: string[] = []
     const waiting = proposals()
     waiting.add(call('in the log', ended))
@@ -77,7 +77,7 @@ describe('proposals', () => {
     assert.deepEqual(ended, ['in the log: unknown', 'queued: not executed'])
   })
 
-  it('are answered by their own entries, also if the members change in between', () => {
+  it("complete with their own entries, even across a membership change", () => {
     const ended: string[] = []
     const waiting = proposals()
     waiting.add(call('before', ended))
@@ -89,7 +89,7 @@ describe('proposals', () => {
     assert.equal(waiting.waiting, 0)
   })
 
-  it('lost with the leadership are not proposed again when it is regained', () => {
+  it("pending when leadership is lost are not proposed again when it is regained", () => {
     const ended: string[] = []
     const waiting = proposals()
     waiting.add(call('in the log', ended))
@@ -104,7 +104,7 @@ describe('proposals', () => {
     assert.deepEqual(ended.slice(2), ['new: revision 3'], 'the old entry answers nobody a second time')
   })
 
-  it('wait for the next leader if it will be known soon, but not what the leader itself had to propose', () => {
+  it("wait for the next leader if it will be known soon, except for the leader's own", () => {
     const ended: string[] = []
     const waiting = proposals()
     waiting.add(call('in the log', ended))
@@ -118,7 +118,7 @@ describe('proposals', () => {
     assert.deepEqual(ended.slice(2), ['queued: not executed'])
   })
 
-  it('whose turn had come when the leadership went, but which never got a place, were not executed', () => {
+  it("that were dequeued but had no index when leadership was lost were not executed", () => {
     const ended: string[] = []
     const waiting = proposals()
     waiting.add(call('a', ended))
@@ -128,7 +128,7 @@ describe('proposals', () => {
     assert.equal(waiting.waiting, 0)
   })
 
-  it('wait while so much stands in the log that a small one would wait for it', () => {
+  it("wait while the log has enough in flight to delay a small proposal", () => {
     const waiting = proposals(100, 64 * MiB)
     for (let i = 0; i < 8; i++) waiting.add(call('large', [], MiB, i))
     let last = 0
@@ -141,7 +141,7 @@ describe('proposals', () => {
     assert.ok(waiting.due, 'what stood in the log of an earlier term counts no longer')
   })
 
-  it('are limited in number and in bytes, those in the log included', () => {
+  it("are limited in count and bytes, including those in the log", () => {
     const few = proposals(2)
     few.add(call('a', []))
     place(few, 1)
@@ -155,7 +155,7 @@ describe('proposals', () => {
     assert.equal(large.hasRoomFor(ANY), false)
   })
 
-  it('go in one batch, but in small ones for a while once an occasional client is among them', () => {
+  it("go in one batch, but in small batches for a while after an occasional client appears", () => {
     const waiting = proposals(10_000, MiB)
     const flood = (): void => {
       for (let i = 0; i < 500; i++) waiting.add(call('', [], 100, 1))
@@ -209,13 +209,13 @@ describe('a batch', () => {
     return batch.map((one) => names.get(one)).join(' ')
   }
 
-  it('has the small writes of others before the large ones that came earlier, and the oldest always', () => {
+  it("puts other clients' small writes before earlier large ones, and always includes the oldest", () => {
     const large = [1, 2, 3].map((session): [string, number, number] => [`L${session}`, session, MiB])
     assert.equal(chosen(MiB, ...large, ['a', 4, 100], ['b', undefined, 100]), 'L1 a b')
     assert.equal(chosen(MiB, ['a', 4, 100], ...large, ['b', 5, 100]), 'a b')
   })
 
-  it('never has a later write of a session before an earlier one', () => {
+  it("never reorders the writes of a session", () => {
     const sizes = [10, 900, 20, 5, 700, 1]
     for (let maxBytes = 0; maxBytes < 2000; maxBytes += 50) {
       const calls = sizes.flatMap((bytes, i): [string, number, number][] => [
@@ -233,12 +233,12 @@ describe('a batch', () => {
     }
   })
 
-  it('has room for those who ask for little beside a client that sends a lot', () => {
+  it("has room for light clients alongside a heavy one", () => {
     const many = Array.from({ length: 100 }, (_, i): [string, number, number] => [`m${i}`, 1, 100])
     assert.equal(chosen(500, ...many, ['a', 2, 100], ['b', 3, 100]), 'm0 m1 m2 m3 a b')
   })
 
-  it('is never larger than it may be, but for the oldest', () => {
+  it("never exceeds its size limit, except for the oldest write", () => {
     const calls = Array.from({ length: 50 }, (_, i): [string, undefined, number] => [`${i}`, undefined, 100])
     assert.equal(chosen(1000, ['L', 1, 5000], ...calls).split(' ').length, 11)
   })

@@ -46,8 +46,8 @@ class Guarded {
   }
 }
 
-describe('the guard of disk space', () => {
-  it('stops a fast writer close to the limit, whenever it begins', async () => {
+describe("the disk space guard", () => {
+  it("stops a fast writer close to the limit, whenever it starts", async () => {
     const mib = 2 ** 20
     for (const idleMs of [0, 250, 990]) {
       const guarded = new Guarded(128 * mib)
@@ -64,7 +64,7 @@ describe('the guard of disk space', () => {
     }
   })
 
-  it('refuses below the limit, names node and bytes, and lifts a quarter above it', async () => {
+  it("refuses below the limit, reports the node and bytes, and recovers a quarter above it", async () => {
     const guarded = new Guarded()
     const { guard } = guarded
     await guard.start()
@@ -93,7 +93,7 @@ describe('the guard of disk space', () => {
     )
   })
 
-  it('is found low at the first look, before the node takes part', async () => {
+  it("detects low space on the first check, before the node participates", async () => {
     const guarded = new Guarded()
     guarded.free = 0
     await guarded.guard.start()
@@ -101,7 +101,7 @@ describe('the guard of disk space', () => {
     assert.equal(guarded.guard.lowSpaceBytes, 1, 'nothing left is still a report')
   })
 
-  it('0 turns it off; a file system that does not say what is free refuses nothing', async () => {
+  it("is disabled by 0, and refuses nothing if the file system does not report free space", async () => {
     const off = new Guarded(0)
     off.free = 0
     await off.guard.start()
@@ -114,7 +114,7 @@ describe('the guard of disk space', () => {
     assert.equal(mute.lines.length, 1, 'said once')
   })
 
-  it('looks no more once it is stopped', async () => {
+  it("stops checking once it is stopped", async () => {
     const guarded = new Guarded()
     await guarded.guard.start()
     guarded.guard.stop()
@@ -123,7 +123,7 @@ describe('the guard of disk space', () => {
     assert.equal(guarded.clock.timerCount, 0)
   })
 
-  it('a leader goes on while a majority has space, and refuses where it would need a low one', async () => {
+  it("lets a leader continue while a majority has space, and refuses if it would need a node that is low", async () => {
     const guarded = new Guarded()
     const { guard } = guarded
     await guard.start()
@@ -141,7 +141,7 @@ describe('the guard of disk space', () => {
 })
 
 describe('low on space', () => {
-  it('a leader refuses what takes space, definitely; deletes and reads go on', async () => {
+  it("a leader definitively refuses writes that use space, while deletes and reads continue", async () => {
     const driven = await Driven.leading()
     driven.guard.refused = lowSpace([['n1', 1]], LIMIT)
     const [put, deletion] = [new RecordedWrite('a', 'b', true), new RecordedWrite('a', 'b', false)]
@@ -160,7 +160,7 @@ describe('low on space', () => {
     assert.ok(again.succeeded)
   })
 
-  it('a follower says so with its heartbeat replies, and a leader hears it', async () => {
+  it("a follower reports it in heartbeat replies, and the leader records it", async () => {
     const driven = await Driven.create(['n1', 'n2', 'n3'])
     driven.guard.lowSpaceBytes = 77
     const heartbeat = { type: 'heartbeat', from: 'n2', to: 'n1', term: 1, leaderCommit: 0 } as const
@@ -180,7 +180,7 @@ describe('low on space', () => {
     ])
   })
 
-  it('puts and compare-and-sets take space; deletes, sessions and what is wrong do not', () => {
+  it("puts and compare-and-sets use space, but deletes, sessions and invalid commands do not", () => {
     const calls: PendingWrite[] = []
     const replication = {
       write: (call: PendingWrite) => void calls.push(call),

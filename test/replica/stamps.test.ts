@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import { BUSY_STAMP_MS, IDLE_STAMP_MS } from '../../src/replica/writes/own-entries.ts'
 import { Driven, RecordedWrite } from './support/driven.ts'
 
-describe('time stamps of the leader', () => {
-  it('go through the log: often while it is busy, seldom while it is idle', async () => {
+describe("the leader's timestamps", () => {
+  it("go through the log, frequently when busy and rarely when idle", async () => {
     const driven = await Driven.leading()
     driven.driver.write(new RecordedWrite('k'))
     await driven.clock.advance(BUSY_STAMP_MS + 100)
@@ -16,7 +16,7 @@ describe('time stamps of the leader', () => {
     assert.ok(driven.machine.clusterTimeMs >= first + IDLE_STAMP_MS)
   })
 
-  it('are not made by who does not lead any more', async () => {
+  it("are not written by a former leader", async () => {
     const driven = await Driven.leading(['n1', 'n2', 'n3'])
     await driven.depose()
     const appends = driven.log.appends.length

@@ -4,8 +4,8 @@ import { pino } from 'pino'
 import { startProgress } from '../../src/replica/loading.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
-describe('the progress of a start', () => {
-  it('says nothing in the first second, and then once a second what has changed', async () => {
+describe("startup progress", () => {
+  it("is silent for the first second, then logs changes once per second", async () => {
     const lines: string[] = []
     const clock = new ManualClock()
     const stream = { write: (line: string) => void lines.push((JSON.parse(line) as { msg: string }).msg) }

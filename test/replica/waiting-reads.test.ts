@@ -73,14 +73,14 @@ class Stage {
 }
 
 describe('confirmed reads', () => {
-  it('that take next to nothing are all served at once', () => {
+  it("that are cheap are all served immediately", () => {
     const stage = new Stage()
     stage.confirmed(...Array.from({ length: 1000 }, () => stage.call('read', 0)))
     assert.equal(stage.take().length, 1000)
     assert.equal(stage.reads.count, 0)
   })
 
-  it('that take long are served over several turns, in their order, each turn after everything else', async () => {
+  it("that are slow are served in order over several turns, each after all other work", async () => {
     const stage = new Stage()
     const { clock, reads } = stage
     stage.confirmed(...['a', 'b', 'c', 'd', 'e', 'f', 'g'].map((name) => stage.call(name, 2)))
@@ -96,7 +96,7 @@ describe('confirmed reads', () => {
     assert.equal(reads.count, 0)
   })
 
-  it('of a light connection pass the backlog of a heavy one, and renewals do not wait at all', async () => {
+  it("from a light connection bypass a heavy one's backlog, and renewals do not wait at all", async () => {
     const stage = new Stage()
     const from = (connection: number, name: string, ms: number) => ({ ...stage.call(name, ms), connection })
     stage.confirmed(...[1, 2, 3, 4, 5].map((n) => from(1, `h${n}`, 3)))
@@ -116,7 +116,7 @@ describe('confirmed reads', () => {
     assert.deepEqual(stage.take(), ['h3', 'light', 'h4', 'h5'])
   })
 
-  it('are served one a turn at least, however long each takes', async () => {
+  it("are served at least one per turn, however long each takes", async () => {
     const stage = new Stage()
     stage.confirmed(stage.call('a', 100), stage.call('b', 100), stage.call('c', 0))
     assert.deepEqual(stage.take(), ['a'])
@@ -124,7 +124,7 @@ describe('confirmed reads', () => {
     assert.deepEqual(stage.take(), ['b', 'c'])
   })
 
-  it('are refused where the node stops before their turn, each once', async () => {
+  it("are each refused once if the node stops before their turn", async () => {
     const stage = new Stage()
     stage.confirmed(stage.call('a', 9), stage.call('b', 9))
     stage.reads.add(stage.call('c', 9))
@@ -134,7 +134,7 @@ describe('confirmed reads', () => {
     assert.deepEqual([stage.take(), stage.reads.count], [['a', ...refused], 0])
   })
 
-  it('of the past are refused when the state is replaced, and those of the present are served', async () => {
+  it("are refused if historical and served if current when the state is replaced", async () => {
     const stage = new Stage()
     stage.confirmed(stage.call('past', 0, undefined, 5), stage.call('present', 0))
     assert.deepEqual(stage.take(), ['present'])
@@ -142,7 +142,7 @@ describe('confirmed reads', () => {
     assert.deepEqual(stage.take(), [`past: ${stateReplaced().message}`])
   })
 
-  it('are refused where the state cannot be read, in whichever turn, and the node is told', async () => {
+  it("are refused in any turn if the state is unreadable, and the node is notified", async () => {
     const stage = new Stage()
     const error = new Error('damaged')
     stage.confirmed(stage.call('a', 9), stage.call('b', 0, error), stage.call('c', 0))

@@ -21,8 +21,8 @@ class Heard {
   }
 }
 
-describe('messages as gRPC frames them', () => {
-  it('are put together from pieces, wherever they are cut', () => {
+describe("gRPC-framed messages", () => {
+  it("are reassembled from chunks split at any position", () => {
     const messages = ['one', '', 'three', '', 'x'.repeat(300)].map((text) => Buffer.from(text))
     const bytes = Buffer.concat(messages.map(framed))
     for (let size = 1; size <= bytes.length; size++) {
@@ -33,7 +33,7 @@ describe('messages as gRPC frames them', () => {
     }
   })
 
-  it('have memory of their own: who keeps a message keeps nothing that came in beside it', () => {
+  it("own their memory, so retaining one does not retain adjacent data", () => {
     const heard = new Heard()
     const bytes = Buffer.concat([framed(Buffer.from('first')), framed(Buffer.from('second'))])
     heard.read(bytes)
@@ -41,14 +41,14 @@ describe('messages as gRPC frames them', () => {
     assert.deepEqual(heard.messages.map(String), ['first', 'second'])
   })
 
-  it('are refused by their length alone where they are too large, and nothing after them is heard', () => {
+  it("are rejected by length alone if too large, and nothing after them is delivered", () => {
     const heard = new Heard(10)
     heard.read(framed(Buffer.alloc(10)), framed(Buffer.alloc(11)).subarray(0, 5), framed(Buffer.alloc(1)))
     assert.equal(heard.messages.length, 1)
     assert.deepEqual(heard.tooLong, [11])
   })
 
-  it('take memory as they come in, not as their length says', () => {
+  it("allocate memory as data arrives, not by their declared length", () => {
     const MiB = 1024 * 1024
     const before = process.memoryUsage().arrayBuffers
     const readers = Array.from({ length: 100 }, () => new Heard(100 * MiB))

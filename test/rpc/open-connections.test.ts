@@ -89,7 +89,7 @@ describe('the connections to a port', () => {
     return { near, far: connections.guests.at(-1)!, farewell, closed }
   }
 
-  it('are kept while there are not too many; one more hears so in its calls, and may come again later', async () => {
+  it("are kept up to the limit; an extra client's calls fail with the reason, and it can retry later", async () => {
     await limited({})
     const [first, second] = [await client(), await client()]
     assert.equal(connections.refusalOf(first.far), undefined)
@@ -100,14 +100,14 @@ describe('the connections to a port', () => {
     assert.equal(connections.refusalOf((await client()).far), undefined)
   })
 
-  it('end at once, with words, where more come than there is room for', async () => {
+  it("are closed immediately, with a message, when there is no room left", async () => {
     await limited({ most: 1, spare: 1 })
     const [first, second, third] = [await client(), await client(), await client()]
     await second.closed
     assert.deepEqual([first.farewell, second.farewell, third.farewell], [[], ['full'], []])
   })
 
-  it('give way to others where they are silent, and end after ten seconds', async () => {
+  it("give way to others if silent, and are closed after ten seconds", async () => {
     await limited({ most: 2, spare: 1 })
     const [oldest, ...others] = [await silent(), await silent(), await silent()]
     const { far } = await client()
@@ -124,7 +124,7 @@ describe('the connections to a port', () => {
     assert.equal(connections.gones.includes(far), false)
   })
 
-  it('stay where they always may, whoever crowds in', async () => {
+  it("are kept if they are always allowed, however many others connect", async () => {
     const peers = new Set<AcceptedConnection>()
     await limited({ most: 0, spare: 2, alwaysAdmitted: (guest) => peers.has(guest) })
     const peer = await client()
@@ -136,7 +136,7 @@ describe('the connections to a port', () => {
     assert.equal(connections.gones.includes(peer.far), false)
   })
 
-  it('are refused with a line in the log a minute, and outlive a process without descriptors', async () => {
+  it("are refused with one log line per minute, and survive running out of file descriptors", async () => {
     await limited({ most: 1, spare: 1 })
     const { far } = await client()
     for (let i = 0; i < 5; i++) connections.exhausted('accept EMFILE')
@@ -148,7 +148,7 @@ describe('the connections to a port', () => {
     assert.equal(connections.gones.includes(far), false)
   })
 
-  it('leave what the node needs for itself of the files that the process may open', () => {
+  it("leave enough of the open file limit for the node itself", () => {
     const room = (openFiles: number, peers: number, wanted = 10_000) => {
       const { most, spare } = rulesForClients(wanted, openFiles, peers)
       return [most, spare]

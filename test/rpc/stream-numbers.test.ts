@@ -14,7 +14,7 @@ type Call = (request: Uint8Array) => Promise<Uint8Array>
 
 afterEach(closeAll)
 
-describe('a connection whose stream numbers run out', () => {
+describe("a connection that runs out of stream IDs", () => {
   const connections = new Set<AcceptedConnection>()
 
   /** A server whose connections are good for eight calls, or a few more that come at once. */

@@ -5,7 +5,7 @@ import { Turns } from '../../src/rpc/turns.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
 describe("the turns of a port's connections", () => {
-  it('run work at once while there is time, then let the event loop and the light connections go first', async () => {
+  it("run work immediately while there is time, then yield to the event loop and light connections", async () => {
     const clock = new ManualClock()
     const turns = new Turns(clock)
     const log: string[] = []
@@ -23,7 +23,7 @@ describe("the turns of a port's connections", () => {
     assert.deepEqual(log, ['later'])
   })
 
-  it("pass on a socket's bytes in order, and pause it while many wait", async () => {
+  it("deliver a socket's bytes in order, and pause it while many are queued", async () => {
     const clock = new ManualClock()
     const socket = new PassThrough().resume()
     const received: Buffer[] = []

@@ -11,7 +11,7 @@ const DIST = join(ROOT, 'dist')
 
 describe('the build', () => {
   // The compiler misses a dynamic import in a block that has `using`. So `using` needs a block of its own there.
-  it('imports nothing that is TypeScript', () => {
+  it("imports no TypeScript files", () => {
     const files = readdirSync(DIST, { recursive: true, encoding: 'utf8' }).filter((file) =>
       /\.c?js$/.test(file),
     )
@@ -35,7 +35,7 @@ describe('the build', () => {
     assert.match(notices, /@opentelemetry\/core [^]*Apache License/)
   })
 
-  it('has one file of the client library for what wants CommonJS', async () => {
+  it("has a single-file client library for CommonJS users", async () => {
     const bundle = createRequire(import.meta.url)(join(DIST, 'index.cjs')) as Record<
       string,
       { name?: string }
@@ -45,7 +45,7 @@ describe('the build', () => {
     for (const [name, { name: own }] of Object.entries(modules)) assert.equal(bundle[name]!.name, own)
   })
 
-  it('knows the errors of the one file as those of the modules, and the other way round', async () => {
+  it("recognizes the single-file build's errors as those of the modules, and vice versa", async () => {
     const one = createRequire(import.meta.url)(join(DIST, 'index.cjs')) as typeof Library
     const other = (await import(join(DIST, 'index.js'))) as typeof Library
     const kinds = Object.entries(other).filter(([name]) => name.endsWith('Error') && name !== 'BalsaError')

@@ -35,7 +35,7 @@ describe('web pages', () => {
     return (JSON.parse(text) as { header: { revision: string } }).header.revision
   }
 
-  it('of other websites change nothing, by any request that a browser sends without asking first', async () => {
+  it("from other sites cannot change anything with any request that needs no preflight", async () => {
     const before = await revision()
     const self = `http://${node.clientAddress}`
     const simple: readonly Readonly<Record<string, string>>[] = [
@@ -64,7 +64,7 @@ describe('web pages', () => {
     assert.equal(await revision(), before)
   })
 
-  it('of other websites change nothing by HTTP/2 either', async () => {
+  it("from other sites cannot change anything over HTTP/2 either", async () => {
     const session = connect(`http://${node.clientAddress}`)
     const before = await revision()
     const put = { ':method': 'POST', ':path': '/v3/kv/put', 'content-type': 'text/plain' }
@@ -79,7 +79,7 @@ describe('web pages', () => {
     session.destroy()
   })
 
-  it('of a named origin can use the JSON API', async () => {
+  it("from an allowed origin can use the JSON API", async () => {
     const asked = {
       'access-control-request-method': 'POST',
       'access-control-request-headers': 'content-type',
@@ -99,7 +99,7 @@ describe('web pages', () => {
     }
   })
 
-  it('and people can follow links to the pages of a node', async () => {
+  it("can link to a node's pages", async () => {
     assert.equal((await ask('GET', '/metrics', { 'sec-fetch-site': 'cross-site' })).status, 200)
     assert.equal((await ask('OPTIONS', '/v3/kv/put', {})).status, 200)
   })
@@ -108,14 +108,14 @@ describe('web pages', () => {
 describe('--cors', () => {
   const read = (cors: string): string[] => [...resolveConfig({ flags: { cors }, env: {} }).config.cors]
 
-  it('takes origins as people write them', () => {
+  it("accepts origins as people commonly write them", () => {
     assert.deepEqual([...resolveConfig({ env: {} }).config.cors], [])
     assert.deepEqual(read('HTTPS://App.example.com:443/, http://[::1]:3000,chrome-extension://abc'), [
       ...['https://app.example.com', 'http://[::1]:3000', 'chrome-extension://abc'],
     ])
   })
 
-  it('refuses what no origin is, and says what one looks like', () => {
+  it("rejects an invalid origin and shows the expected form", () => {
     for (const wrong of [
       '*',
       'https://*.example.com',

@@ -23,8 +23,8 @@ async function putAll(
   return ((await response.json()) as { message?: string }).message
 }
 
-describe('the limits of requests', () => {
-  it("are etcd's in its API, until they are set", async () => {
+describe("request limits", () => {
+  it("default to etcd's in the etcd API", async () => {
     await using usual = await startLiveNode()
     await using raised = await startLiveNode({ maxRequestBytes: '6MiB', maxTxnOps: '200' })
     for (const node of [usual, raised]) await allFeatures([node])
@@ -48,7 +48,7 @@ describe('the limits of requests', () => {
     assert.equal((await client.get(key))?.value.length, 12 * MIB)
   })
 
-  it('keep out keys that a member of the first release could not read', async () => {
+  it("reject keys that a member running the first release could not read", async () => {
     const key = 'k'.repeat(4097)
     await using node = await startLiveNode({}, undefined, Level.Rights)
     await using client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 30_000 })

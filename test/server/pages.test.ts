@@ -53,7 +53,7 @@ function parse(text: string): Map<string, number> {
   return samples
 }
 
-describe('the pages of a node', () => {
+describe("a node's HTTP endpoints", () => {
   let node: RunningNode
   let client: BalsaClient
 
@@ -68,7 +68,7 @@ describe('the pages of a node', () => {
     await node.stop()
   })
 
-  it('say that it lives and is ready, and gRPC says the same', async () => {
+  it("report that it is live and ready, as does gRPC", async () => {
     const live = await ask(node, '/livez')
     assert.deepEqual([live.status, live.text], [200, '[+]node ok: running\nlivez check passed\n'])
     const ready = await ask(node, '/readyz?verbose')
@@ -81,7 +81,7 @@ describe('the pages of a node', () => {
     assert.equal(await grpcHealth(node, 'balsa.v1.Kv'), 'SERVING')
   })
 
-  it('show a single check, by its name or that of etcd', async () => {
+  it("show a single check, by its Balsa or etcd name", async () => {
     for (const [path, words] of [
       ['/livez/node', '[+]node ok: running\nlivez check passed\n'],
       ['/livez/serializable_read', '[+]node ok: running\nlivez check passed\n'],
@@ -111,7 +111,7 @@ describe('the pages of a node', () => {
     await until('the watch to end', async () => (await count()) === 0)
   })
 
-  it('answer HEAD without a body, and refuse other methods and paths', async () => {
+  it("respond to HEAD without a body, and reject other methods and paths", async () => {
     const get = await ask(node, '/readyz')
     const head = await ask(node, '/readyz', { method: 'HEAD' })
     assert.deepEqual([head.status, head.text], [200, ''])
@@ -125,7 +125,7 @@ describe('the pages of a node', () => {
     }
   })
 
-  it('are the same by HTTP/2, in which there is gRPC on the same connection', async () => {
+  it("work over HTTP/2, with gRPC on the same connection", async () => {
     const session = connect(`http://${node.clientAddress}`)
     for (const [method, path] of [
       ['GET', '/readyz'],
@@ -150,7 +150,7 @@ describe('the pages of a node', () => {
     session.destroy()
   })
 
-  it('are found by a whole URL, as proxies send it', async () => {
+  it("accept an absolute URL, as proxies send it", async () => {
     for (const [target, status] of [
       ['http://any.name/livez', 200],
       ['HTTPS://any.name:7001/livez?verbose', 200],
@@ -166,7 +166,7 @@ describe('the pages of a node', () => {
     }
   })
 
-  it('are limited in their headers', async () => {
+  it("limit request headers", async () => {
     const socket = connectPlain(Number(node.clientAddress.split(':')[1]), '127.0.0.1')
     socket.write(`GET /livez HTTP/1.1\r\nHost: x\r\nX: ${'x'.repeat(17_000)}\r\n\r\n`)
     const [answer] = (await once(socket, 'data')) as [Buffer]
@@ -174,7 +174,7 @@ describe('the pages of a node', () => {
     socket.destroy()
   })
 
-  it('are not on the port for nodes', async () => {
+  it("are not served on the peer port", async () => {
     const socket = connectPlain(Number(node.peerAddress.split(':')[1]), '127.0.0.1')
     let answered = false
     socket.on('data', () => (answered = true))
@@ -184,7 +184,7 @@ describe('the pages of a node', () => {
     assert.equal(answered, false)
   })
 
-  it('have the metrics, while gRPC is served on the same port', async () => {
+  it("serve metrics on the same port as gRPC", async () => {
     const agent = new Agent({ keepAlive: true, maxSockets: 1 })
     const work = Array.from({ length: 32 }, (_, i) => client.put(`k${i}`, 'v'))
     const { status, headers, text } = await ask(node, '/metrics', { agent })
@@ -212,7 +212,7 @@ describe('the pages of a node', () => {
   })
 })
 
-it('a node without a majority lives but is not ready, and says why', async () => {
+it("a node without a majority is live but not ready, and reports why", async () => {
   const node = await startLiveNode({ peers: 'n1=127.0.0.1:1,n2=127.0.0.1:2,n3=127.0.0.1:3' })
   try {
     assert.equal((await ask(node, '/livez')).status, 200)

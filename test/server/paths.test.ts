@@ -10,7 +10,7 @@ import { startNode } from '../../src/server/node.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
-describe('a path that was written for a shell', () => {
+describe("a path with unexpanded shell syntax", () => {
   const here = process.cwd()
   let folder = ''
   before(() => {
@@ -19,7 +19,7 @@ describe('a path that was written for a shell', () => {
   })
   after(() => process.chdir(here))
 
-  it('is known by its quotes, or by what stands for the home directory', () => {
+  it("is detected by its quotes or a home directory shorthand", () => {
     const cases: Record<string, string | undefined> = {
       '"/data"': '/data',
       "'/data dir'": '/data dir',
@@ -38,7 +38,7 @@ describe('a path that was written for a shell', () => {
       assert.equal(shellPath(path, '/users/ann')?.meant, meant, path)
   })
 
-  it('is refused before anything is made there, and the right one is named', async () => {
+  it("is rejected before anything is created, and the intended path is suggested", async () => {
     const settings: [Record<string, string>, RegExp][] = [
       [{ data: '"/balsa"' }, /^--data "\/balsa" has quotes, which only a shell removes: use \/balsa$/],
       [{ data: '~/balsa' }, /^--data ~\/balsa starts with ~, which only a shell expands: use .*\/balsa$/],
@@ -54,7 +54,7 @@ describe('a path that was written for a shell', () => {
     assert.deepEqual(readdirSync(folder), [])
   })
 
-  it('is taken where the data of a node already lies, with a warning', async () => {
+  it("is accepted with a warning if it already holds a node's data", async () => {
     await using first = await startLiveNode({ data: 'n1' })
     await first.stop()
     renameSync('n1', '"n1"')

@@ -11,7 +11,7 @@ const MBIT_PER_SECOND = 10
 /** What takes a link four election time-outs. */
 const BYTES = 4 * ELECTION_MS * MBIT_PER_SECOND * 125
 
-it('a write that a link carries for several election time-outs costs no leader, and is made once', async (t) => {
+it("a write that takes several election timeouts to transmit keeps the leader and is applied once", async (t) => {
   const ports = await reservePorts(3)
   const ids = ['n1', 'n2', 'n3']
   const relay = await Relay.listen({ nodes: new Map(ids.map((id, i) => [id, ports[i]!])) })

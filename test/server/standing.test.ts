@@ -57,7 +57,7 @@ describe("a node's own state", { concurrency: true }, () => {
     await assertRefuses(clientAddress, /is not a member/)
   })
 
-  it("is served by a founder's new disk only once that has caught up", () => {
+  it("is served from a founder's new disk only once it has caught up", () => {
     const initial = configurationOf(['n1', 'n2', 'n3'])
     const machine = { applied: { index: 5 } }
     const standing = new Standing({
@@ -73,7 +73,7 @@ describe("a node's own state", { concurrency: true }, () => {
     assert.equal(standing.refusal, undefined)
   })
 
-  it('is served although a peer that lags does not know the node yet', () => {
+  it("is served even if a lagging peer does not know the node yet", () => {
     const state = { machine: { applied: { index: 5 } } as StateMachine }
     const standing = new Standing({
       id: 'n1',

@@ -18,8 +18,8 @@ function recording() {
   return { clock, meter, syncs, recorder, after }
 }
 
-describe('the activity of a node', () => {
-  it('has the growth of the counters of the metrics in each second', () => {
+describe("a node's activity", () => {
+  it("has the per-second increase of the metric counters", () => {
     const { meter, after } = recording()
     for (const method of ['Get', 'Range', 'Put', 'Delete', 'Transaction'] as const) meter.count(method)
     meter.failed(invalid('no'))
@@ -28,7 +28,7 @@ describe('the activity of a node', () => {
     assert.equal(after(1).writesPerSecond, 0)
   })
 
-  it('has the quantiles of their histograms over ten seconds', () => {
+  it("has histogram quantiles over ten seconds", () => {
     const { meter, syncs, after } = recording()
     for (let i = 0; i < 100; i++) meter.durationsOf(i % 2 ? 'Put' : 'Get').add(i < 50 ? 2 : 70)
     syncs.add(60_000)

@@ -7,8 +7,8 @@ import { tokenFor } from '../../src/wire/token.ts'
 
 const asking = (text: string) => ({ authorization: `Basic ${Buffer.from(text).toString('base64')}` })
 
-describe('the callers of a node', () => {
-  it('are all known by a right password, however many come at once', async () => {
+describe("a node's callers", () => {
+  it("are all authenticated by a correct password, however many arrive concurrently", async () => {
     const password = await hashPassword('pw')
     const users = [{ name: 'web', password, roles: [] }]
     const callers = new Callers({ rights: new Rights({ enabled: true, changes: 1, roles: [], users }) })
@@ -20,7 +20,7 @@ describe('the callers of a node', () => {
     assert.equal(await callers.userOf(asking('web:other')), '')
   })
 
-  it('hash only two new passwords at a time, and let only so many wait', async () => {
+  it("have at most two new passwords hashed at a time, with a bounded queue", async () => {
     const callers = new Callers({ rights: Rights.NONE }, 1)
     const hashes = await Promise.all(['a', 'b', 'c', 'd'].map((password) => callers.hash(password)))
     assert.deepEqual(
@@ -29,7 +29,7 @@ describe('the callers of a node', () => {
     )
   })
 
-  it('are known at once by a token, until it or its password ends', (t) => {
+  it("are authenticated immediately by a token, until it expires or the password changes", (t) => {
     const stored = Buffer.alloc(50, 1)
     const source = {
       rights: new Rights({
@@ -64,7 +64,7 @@ describe('the callers of a node', () => {
     assert.match(answerTo({ authorization: 'Bearer ' })!, /^the token is invalid/)
   })
 
-  it('are told to come again where too many passwords wait, and not that theirs is wrong', async () => {
+  it("get a retryable error, not a wrong-password error, if too many passwords are queued", async () => {
     const password = await hashPassword('pw')
     const rights = new Rights({
       enabled: true,

@@ -33,10 +33,10 @@ class Client implements IncomingStream {
   resume = (): void => assert.fail('not here')
 }
 
-describe('the service of Exchange streams', () => {
+describe("the Exchange service", () => {
   const hello = encodeClientHello({ protocolMin: 1, protocolMax: 1, forward: false, clusterId: CLUSTER })
 
-  it('drops a client that reads nothing, and keeps nothing of it', () => {
+  it("drops a client that reads nothing, and retains nothing for it", () => {
     const service = exchangesOf({})
     const [reader, idler] = [new Client(), new Client(true)]
     for (const client of [reader, idler]) {
@@ -47,7 +47,7 @@ describe('the service of Exchange streams', () => {
     assert.deepEqual([reader.did, idler.did], [['send', 'end'], ['abort']])
   })
 
-  it('names the clusters that its own one continues', () => {
+  it("lists its cluster's ancestors", () => {
     const ancestors = Array.from({ length: 3 }, (_, i) => Buffer.from([i]))
     const client = new Client()
     exchangesOf({ ancestors }).handle(client)
@@ -59,7 +59,7 @@ describe('the service of Exchange streams', () => {
     )
   })
 
-  describe('towards a client that waits', () => {
+  describe("with a waiting client", () => {
     const read = {
       type: 'read',
       keys: [Buffer.from('k')],
@@ -78,7 +78,7 @@ describe('the service of Exchange streams', () => {
       return { service, client, clock, replies }
     }
 
-    it('says that it lives as long as it owes an answer, and then no more', async () => {
+    it("sends keepalives only while a response is pending", async () => {
       const { client, clock, replies } = serving()
       client.listener.message(encodeClientFrame([{ id: 1, body: read }]))
       await clock.advance(1000)
@@ -90,7 +90,7 @@ describe('the service of Exchange streams', () => {
       assert.equal(clock.timerCount, 0)
     })
 
-    it('says so while a long request comes in piece by piece', async () => {
+    it("sends keepalives while a long request arrives in chunks", async () => {
       const { client, clock } = serving()
       for (let piece = 0; piece < 10; piece++) {
         client.listener.arriving?.()
@@ -103,7 +103,7 @@ describe('the service of Exchange streams', () => {
       assert.equal(client.frames.length, length, 'nothing comes in any more')
     })
 
-    it('says nothing to one that has gone', async () => {
+    it("sends nothing once the client has disconnected", async () => {
       const { client, clock } = serving()
       client.listener.message(encodeClientFrame([{ id: 1, body: read }]))
       client.listener.closed(undefined)
@@ -111,7 +111,7 @@ describe('the service of Exchange streams', () => {
       assert.equal(client.frames.length, 0)
     })
 
-    it('says who leads when that changes, also where nothing was asked', () => {
+    it("announces a leader change, even without a request", () => {
       const leaders: LeaderHint[] = []
       const { service, client } = serving(() => leaders[0])
       leaders.push({ id: 'n2', clientAddress: 'b:1', term: 7 })

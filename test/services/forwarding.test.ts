@@ -89,8 +89,8 @@ function put(address: string): Promise<ErrorDetail> {
   })
 }
 
-describe('a request that a follower passes on', () => {
-  it('goes one hop, also where two nodes take each other for the leader', async () => {
+describe("a request that a follower forwards", () => {
+  it("travels one hop, even if two nodes each think the other is leader", async () => {
     const asked: string[] = []
     const peers = new Map<string, string>()
     const node = (id: string, other: string, port: Partial<ServerOptions>): Promise<string> => {
@@ -116,7 +116,7 @@ describe('a request that a follower passes on', () => {
     assert.deepEqual([code, notExecuted, leader?.id], ['NOT_LEADER', true, 'a'])
   })
 
-  it('is asked of this node again if the leader has handed over to it meanwhile', async () => {
+  it("is retried on this node if leadership has moved to it meanwhile", async () => {
     const asked: string[] = []
     const refusal = (leader: string, term: number): ErrorDetail => ({
       ...{ code: 'NOT_LEADER', message: `${leader} leads`, notExecuted: true },
@@ -137,7 +137,7 @@ describe('a request that a follower passes on', () => {
     assert.deepEqual(asked, ['a', 'b', 'a'])
   })
 
-  it('is taken on the peers’ port from a peer only, who is known by its incarnation', async () => {
+  it("is accepted on the peer port only from a peer identified by its incarnation", async () => {
     const full = {
       code: 'RESOURCE_EXHAUSTED',
       message: 'full',
@@ -168,7 +168,7 @@ describe('a request that a follower passes on', () => {
     )
   })
 
-  it('is answered when this node has applied what it has changed', async () => {
+  it("completes once this node has applied its changes", async () => {
     const forwarded: (boolean | undefined)[] = []
     const changes = (call: PendingWrite): void => {
       forwarded.push(call.request!.needsCommitNews)
@@ -191,7 +191,7 @@ describe('a request that a follower passes on', () => {
     assert.deepEqual(forwarded, [true], 'so the leader knows that the news of the commit is awaited')
   })
 
-  it('does not wait for this node if it has written nothing', async () => {
+  it("does not wait for this node if it wrote nothing", async () => {
     const method: Method<object, object> = {
       ...{ path: transferMethod.path, request: EMPTY, response: EMPTY, kind: 'other' as const },
       execute: (request) => request.succeed({}),
@@ -239,19 +239,19 @@ describe('a request that a follower passes on', () => {
     )
   })
 
-  it('was certainly not executed where there is no connection to the leader', async () => {
+  it("was definitely not executed if there is no connection to the leader", async () => {
     const address = await listen(() => assert.fail('it is gone'), new Map())
     closing.pop()!()
     const { code, notExecuted } = await put(await listen(refusesFor('b'), new Map([['b', address]])))
     assert.deepEqual([code, notExecuted], ['UNAVAILABLE', true])
   })
 
-  it('was certainly not executed where the leader is no member any more', async () => {
+  it("was definitely not executed if the leader is no longer a member", async () => {
     const { code, notExecuted } = await put(await listen(refusesFor('b'), new Map()))
     assert.deepEqual([code, notExecuted], ['UNAVAILABLE', true])
   })
 
-  it('may have been executed where the leader takes it and dies', async () => {
+  it("may have been executed if the leader accepts it and dies", async () => {
     const dies: (() => void)[] = []
     const leader = await listen(() => dies[0]!(), new Map())
     dies.push(closing.pop()!)
@@ -259,7 +259,7 @@ describe('a request that a follower passes on', () => {
     assert.deepEqual([code, notExecuted], ['UNAVAILABLE', false])
   })
 
-  it('is refused if its client has many unread answers, unless it writes', () => {
+  it("is refused if its client has many unread responses, unless it is a write", () => {
     const write = refusesFor('b')
     const read = (request: PendingRead): void => write({ request } as unknown as PendingWrite)
     const store = new Store({ write, read, readApplied: read, hold: () => {} }, LIMITS)
@@ -285,7 +285,7 @@ describe('a request that a follower passes on', () => {
     assert.deepEqual(asked, [...reads, 'Put: forwarded'])
   })
 
-  it('is not waited for once the transport has lost the leader, and the next one takes a new connection', async () => {
+  it("is abandoned once the transport loses the leader, and the next one uses a new connection", async () => {
     const silent: PendingWrite[] = []
     const peers = new Map<string, string>()
     const channels = channelsTo(peers)

@@ -54,7 +54,7 @@ describe('a request above a node’s limits', () => {
     await client.put('k', 'v')
   })
 
-  it('is refused for certain, and no other call of the same client is held up', async () => {
+  it("is definitively refused without blocking the client's other calls", async () => {
     const large = client.putMany(pairs(3, MiB - 1)).catch((error: unknown) => error)
     const others = Array.from({ length: 50 }, (_, i) => client.put(`other ${i}`, 'v'))
     const error = await large
@@ -64,7 +64,7 @@ describe('a request above a node’s limits', () => {
     assert.equal((await Promise.all(others)).length, 50)
   })
 
-  it('is refused by itself on an Exchange stream, up to 16 MiB: the stream goes on', async () => {
+  it("is refused individually on an Exchange stream, up to 16 MiB, and the stream continues", async () => {
     const put = { key: Buffer.from('k'), value: Buffer.alloc(15 * MiB) }
     const key = Buffer.alloc(4 * KiB, 'k')
     const responses = await exchange(node.clientAddress, [
@@ -80,7 +80,7 @@ describe('a request above a node’s limits', () => {
     assert.equal(String(responses.get(3)!.read!.entries[0]!.entry.value), 'v')
   })
 
-  it('is refused for certain where it is a unary call, however large it is', async () => {
+  it("is definitively refused as a unary call, however large it is", async () => {
     for (const bytes of [100 * KiB, 2 * MiB, 17 * MiB]) {
       const put = { key: Buffer.from('k'), value: Buffer.alloc(bytes) }
       const answer = await callUnary(node.clientAddress, 'Put', put)
@@ -94,7 +94,7 @@ describe('a request above a node’s limits', () => {
   })
 })
 
-describe('an answer on an Exchange stream', () => {
+describe("a response on an Exchange stream", () => {
   let clientAddress: string
   let client: BalsaClient
 
@@ -108,7 +108,7 @@ describe('an answer on an Exchange stream', () => {
 
   const keysOf = (...names: string[]) => names.map((name) => Buffer.from(name))
 
-  it('is in no message above the 4 MiB that gRPC clients take by default', async () => {
+  it("is never in a message above gRPC clients' default limit of 4 MiB", async () => {
     // Together they have more, each of them less.
     const requests = [
       { id: 1, read: { keys: keysOf('filler') } },
@@ -119,7 +119,7 @@ describe('an answer on an Exchange stream', () => {
     assert.equal(responses.get(2)!.read!.entries.length, 7)
   })
 
-  it('is refused where only what goes around it takes it above that', async () => {
+  it("is refused if only its framing takes it above the limit", async () => {
     const names = ['MiB', 'MiB', 'MiB', 'last']
     await client.put('last', Buffer.alloc(MiB - 1000))
     const { revision, entries } = await client.read(names)

@@ -130,14 +130,14 @@ class TestClient {
   }
 }
 
-describe('a client of a follower that asks to be passed on', () => {
+describe("a follower's client that requests forwarding", () => {
   async function cluster(): Promise<{ leader: TestNode; follower: TestNode }> {
     const leader = await node('n1', new Map())
     const follower = await node('n2', new Map([['n1', leader.address]]))
     return { leader, follower }
   }
 
-  it('hears of a write when this node has applied it, and of all else in order', async () => {
+  it("gets a write's response once this node has applied it, and all other responses in order", async () => {
     const leader = await node('n1', new Map(), new TestLog(7))
     const own = new TestLog(6)
     const follower = await node('n2', new Map([['n1', leader.address]]), own)
@@ -154,7 +154,7 @@ describe('a client of a follower that asks to be passed on', () => {
     assert.deepEqual([client.answered, client.ends], [[1, 2, 3], [undefined]])
   })
 
-  it('is greeted and answered by the leader, until it has been told everything', async () => {
+  it("gets the hello and all responses from the leader", async () => {
     const { leader, follower } = await cluster()
     const client = new TestClient(follower.address)
     client.read(1, 2, 3)
@@ -165,7 +165,7 @@ describe('a client of a follower that asks to be passed on', () => {
     await until('the end of the streams', () => leader.streams.over === 1 && follower.streams.over === 1)
   })
 
-  it('is told when the leader has gone', async () => {
+  it("is notified when the leader is lost", async () => {
     const { leader, follower } = await cluster()
     const client = new TestClient(follower.address)
     await client.until(() => client.frames.length > 0)
@@ -177,7 +177,7 @@ describe('a client of a follower that asks to be passed on', () => {
     await until('the end of the streams', () => follower.streams.over === 1)
   })
 
-  it('is told where the leader cannot be reached', async () => {
+  it("is notified if the leader is unreachable", async () => {
     const { leader, follower } = await cluster()
     leader.stop()
     const client = new TestClient(follower.address)
@@ -185,7 +185,7 @@ describe('a client of a follower that asks to be passed on', () => {
     assert.match(client.ends[0]!.details, /^the stream to the leader broke: .*ECONNREFUSED/)
   })
 
-  it('may leave at any moment: the leader hears of it', async () => {
+  it("can disconnect at any time, and the leader is notified", async () => {
     const { leader, follower } = await cluster()
     for (let turns = 0; turns < 30; turns += 3) {
       const client = new TestClient(follower.address)
@@ -203,7 +203,7 @@ describe('a client of a follower that asks to be passed on', () => {
       await until('the end of the streams', () => streams.over === streams.opened)
   })
 
-  it('is not answered faster than it reads', async () => {
+  it("is not sent responses faster than it reads them", async () => {
     const { follower } = await cluster()
     const client = new TestClient(follower.address)
     await client.until(() => client.frames.length > 0)
@@ -223,7 +223,7 @@ describe('a client of a follower that asks to be passed on', () => {
     assert.ok(refused.length > 0 && refused.length < 50, `${refused.length} refused`)
   })
 
-  it('does not hold up the others there while it does not read', async () => {
+  it("does not block other clients while it is not reading", async () => {
     const { follower } = await cluster()
     const slow = new TestClient(follower.address)
     await slow.until(() => slow.frames.length > 0)

@@ -32,7 +32,7 @@ const now = { consistency: 'linearizable', revision: 0 } as const
 
 const loginOf = (user: string) => ({ user, password: `secret of ${user}` })
 
-describe('the rights of users', () => {
+describe("user permissions", () => {
   let directory: string
   let cluster: LiveCluster
   let root: BalsaClient
@@ -91,7 +91,7 @@ describe('the rights of users', () => {
     }).finally(() => channel.close()) as Promise<string>
   }
 
-  it('decide about every method of the store, at any node', async () => {
+  it("govern every store method, on any node", async () => {
     let turn = 0
     for (const [method, requests] of Object.entries(REQUESTS)) {
       const { path } = kvMethods[method as keyof typeof kvMethods]
@@ -121,7 +121,7 @@ describe('the rights of users', () => {
     }
   })
 
-  it('decide about changes of the cluster', async () => {
+  it("govern cluster changes", async () => {
     const change = {
       id: 'n9',
       action: 'remove',
@@ -154,7 +154,7 @@ describe('the rights of users', () => {
     assert.ok((await backup(loginOf('root'))) > 0)
   })
 
-  it('hold for the client library, whose sessions go on', async () => {
+  it("apply to the client library, whose sessions continue", async () => {
     const editor = clientOf(loginOf('editor'))
     await editor.put('a/1', 'one')
     assert.equal((await editor.get('a/1'))?.text(), 'one')
@@ -167,7 +167,7 @@ describe('the rights of users', () => {
     await editor.put('a/1', 'two')
   })
 
-  it('are enough for a watch if they cover its range, and nothing else', async () => {
+  it("allow a watch only if they cover its range", async () => {
     const login = loginOf('reader')
     const watch = clientOf(login).watch({ prefix: 'a/' })
     await watch.begun
@@ -183,7 +183,7 @@ describe('the rights of users', () => {
     assert.equal(exitCode, 7, errors)
   })
 
-  it('are enough to read the past by the API of etcd, at any node', async () => {
+  it("allow historical reads through the etcd API, on any node", async () => {
     const { revision } = await root.put('a/1', 'now')
     const request = new Writer(32)
     request.bytes(1, key)
@@ -193,7 +193,7 @@ describe('the rights of users', () => {
       assert.equal(await ask(address, '/etcdserverpb.KV/Range', bytesOfIt, loginOf('reader')), 'ok')
   })
 
-  it('end a watch when they are taken away, before it hears of anything later', async () => {
+  it("end a watch when revoked, before it receives any later event", async () => {
     await root.changeRights({ action: 'addUser', ...loginOf('guest') })
     await root.changeRights({ action: 'grantRole', user: 'guest', role: 'reader' })
     const guest = clientOf(loginOf('guest'))
@@ -214,7 +214,7 @@ describe('the rights of users', () => {
     await assert.rejects(guest.get('a/w'), { code: 'PERMISSION_DENIED' })
   })
 
-  it('let everybody set their own password, and nobody else’s', async () => {
+  it("let users set their own password, but no one else's", async () => {
     const misspelt = { action: 'addUser', user: 'x', pasword: 'secret' } as const
     await assert.rejects(root.changeRights(misspelt), { code: 'INVALID_ARGUMENT', message: /pasword/ })
     const reader = clientOf(loginOf('reader'))
@@ -226,7 +226,7 @@ describe('the rights of users', () => {
     assert.ok(await clientOf({ user: 'reader', password: 'new' }).get('a/1'))
   })
 
-  it('go with a token, which any node takes and which ends with the password', async () => {
+  it("apply to a token, which any node accepts until the password changes", async () => {
     await root.changeRights({ action: 'addUser', ...loginOf('tom') })
     await root.changeRights({ action: 'grantRole', user: 'tom', role: 'reader' })
     const { token, expiresAtMs } = await clientOf(loginOf('tom')).issueToken({ ttlMs: 60_000 })
@@ -252,7 +252,7 @@ describe('the rights of users', () => {
     await root.changeRights({ action: 'deleteUser', user: 'tom' })
   })
 
-  it('can be changed and seen with the command line', async () => {
+  it("can be changed and viewed from the command line", async () => {
     const asRoot = ['--endpoints', cluster.addresses.join(','), '--user', 'root:secret of root']
     const done = async (...args: string[]): Promise<string> => {
       const { exitCode, text, errors } = await balsa(...asRoot, ...args)
@@ -281,14 +281,14 @@ describe('the rights of users', () => {
     await done('user', 'delete', 'olga')
   })
 
-  it('leave a trace: each node logs who has done what', async () => {
+  it("leave an audit trail: each node logs who did what", async () => {
     await clientOf(loginOf('editor')).put('a/last', 'v')
     const traces = [/"user":"editor".*"a.last"/, /"user":"olga".*"one key".*PERMISSION_DENIED/]
     const has = (id: string) => traces.every((trace) => log.some((at) => at.includes(id) && trace.test(at)))
     await until('all traces', () => ['"n1"', '"n2"', '"n3"'].every(has))
   })
 
-  it('are shown without passwords, and switched off by root only', async () => {
+  it("are shown without passwords, and only root can turn them off", async () => {
     const { enabled, users, roles } = await root.rights()
     assert.equal(enabled, true)
     assert.deepEqual(

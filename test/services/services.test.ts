@@ -24,7 +24,7 @@ const HELLO = { protocolMin: 1, protocolMax: 1, forward: false, clusterId: new U
 const GET_LARGE = { key: Buffer.from('large'), consistency: 'linearizable', revision: 0 } as const
 const MiB = 1024 * 1024
 
-describe('the services of a node', () => {
+describe("a node's services", () => {
   let node: RunningNode
   let client: BalsaClient
   const plain: { close(): void }[] = []
@@ -50,7 +50,7 @@ describe('the services of a node', () => {
     return stream
   }
 
-  it('answer everything that a client asked before it half-closed, and then end the stream', async () => {
+  it("respond to all requests sent before a half-close, then end the stream", async () => {
     const stream = exchange()
     const responses: ServerResponse[] = []
     stream.on('data', (frame: Uint8Array) => responses.push(...decodeServerFrame(frame).responses))
@@ -82,7 +82,7 @@ describe('the services of a node', () => {
     await ended
   })
 
-  it('keep only so much for a client that asks and does not read: the rest is refused', async () => {
+  it("buffer a limited amount for a client that does not read, and refuse the rest", async () => {
     const stream = exchange()
     const key = Buffer.from('large')
     for (let id = 1; id <= 160; id++) {
@@ -108,7 +108,7 @@ describe('the services of a node', () => {
     assert.equal((await client.get('large'))?.value.length, MiB, 'others are served')
   })
 
-  it('give up an answer to many keys that gets too large, whichever way it was asked for', async () => {
+  it("abort a multi-key response that gets too large, however it was requested", async () => {
     const keys = Array<Buffer>(5).fill(Buffer.from('large'))
     const wanted = /the response would exceed 4194304 bytes: request fewer keys at a time$/
     const { revision } = await client.put('other', '')
@@ -129,7 +129,7 @@ describe('the services of a node', () => {
     assert.match(details, wanted)
   })
 
-  it('keep only so much for a client whose unary calls are not read, and refuse it further reads', async () => {
+  it("buffer a limited amount for a client's unread unary calls, and refuse its further reads", async () => {
     const session = connect(`http://${node.clientAddress}`, { settings: { initialWindowSize: 0 } })
     session.on('error', () => {})
     const codes: (string | undefined)[] = []
@@ -153,7 +153,7 @@ describe('the services of a node', () => {
     session.destroy()
   })
 
-  it('answer unary calls without grpc-js; on the port for nodes, that it is none for clients', async () => {
+  it("serve unary calls without grpc-js, and report that the peer port is not for clients", async () => {
     const request = grpcFrame(getRequest.encode(GET_LARGE))
     const ports = [
       [node.clientAddress, status.OK],
@@ -183,7 +183,7 @@ describe('the services of a node', () => {
     }
   })
 
-  it('give a client that asks for much at once all of it, and reset nothing', async () => {
+  it("serve a large burst of requests in full, without resetting any stream", async () => {
     const stream = exchange()
     let failed: Error | undefined
     stream.on('error', (error) => (failed = error))
@@ -212,7 +212,7 @@ describe('the services of a node', () => {
     assert.ok(values.every((entry) => entry?.value.length === MiB))
   })
 
-  it('tell a plain client of grpc.health.v1 what they can do', async () => {
+  it("report their status to a generic grpc.health.v1 client", async () => {
     const health = healthClient(node.clientAddress)
     plain.push(health)
     for (const service of ['', 'balsa.v1.Kv']) {
@@ -221,8 +221,8 @@ describe('the services of a node', () => {
   })
 })
 
-describe('a node that has as many clients as it takes', () => {
-  it('refuses further ones in words, whatever they speak, goes on with its own, and says that it is well', async () => {
+describe("a node at its client limit", () => {
+  it("refuses new clients with a message in any protocol, keeps serving existing ones, and reports healthy", async () => {
     const node = await startLiveNode({ maxConnections: '1' })
     const words = /reached its limit of 1 client connections \(--max-connections/
     const [first, second] = [{}, { timeoutMs: 300 }].map(
@@ -249,8 +249,8 @@ describe('a node that has as many clients as it takes', () => {
   })
 })
 
-describe('a node that stops in a process that goes on', () => {
-  it('closes a connection also where the client keeps a stream open', async () => {
+describe("a node that stops while its process keeps running", () => {
+  it("closes a connection even if the client keeps a stream open", async () => {
     const node = await startLiveNode()
     const session = connect(`http://${node.clientAddress}`)
     try {

@@ -53,8 +53,8 @@ class Issuer {
 
 const basic = (text: string) => ({ authorization: `Basic ${Buffer.from(text).toString('base64')}` })
 
-describe('a node that is asked for a token', () => {
-  it('makes one for 12 hours, or as long as is wanted', async () => {
+describe("a token request", () => {
+  it("issues a token for 12 hours, or for the requested duration", async () => {
     const issuer = new Issuer(rightsOf({ web: await hashPassword('pw') }, false))
     for (const [wanted, seconds] of [
       [0, 12 * HOUR],
@@ -72,7 +72,7 @@ describe('a node that is asked for a token', () => {
     assert.match(await issuer.refusalOf(basic('web:other')), /invalid user name or password/)
   })
 
-  it('makes one from a token that ends no later', async () => {
+  it("made with a token issues one that expires no later", async () => {
     const stored = Buffer.alloc(50, 1)
     const issuer = new Issuer(rightsOf({ web: stored }))
     const endMs = (Math.floor(Date.now() / 1000) + HOUR) * 1000
@@ -80,7 +80,7 @@ describe('a node that is asked for a token', () => {
     assert.equal(((await issuer.ask(bearer)) as { expiresAtMs: number }).expiresAtMs, endMs)
   })
 
-  it('makes none for who has no password, or is nobody', async () => {
+  it("is refused for an anonymous caller or a user without a password", async () => {
     const issuer = new Issuer(rightsOf({ certified: Buffer.alloc(0), root: Buffer.alloc(50, 1) }))
     assert.match(await issuer.refusalOf({ peerName: 'certified' }), /certified has no password/)
     assert.match(await issuer.refusalOf({}), /authentication required/)
@@ -88,7 +88,7 @@ describe('a node that is asked for a token', () => {
     assert.match(await new Issuer(rightsOf({})).refusalOf(basic('web:pw')), /no users/)
   })
 
-  it('makes none that outlives a password which is changed while it is checked', async () => {
+  it("issues no token that outlives a password changed during verification", async () => {
     const issuer = new Issuer(rightsOf({ web: await hashPassword('old') }))
     const asked = issuer.ask(basic('web:old'))
     issuer.rights = rightsOf({ web: Buffer.alloc(50, 2) })

@@ -97,8 +97,8 @@ function read(watch: ClientHttp2Stream, take: (answer: WatchResponse) => void): 
   watch.on('data', (bytes: Buffer) => reader.read(bytes, 0, bytes.length))
 }
 
-describe('the service for watches', { timeout: 20_000 }, () => {
-  it('goes on with a watch while another one of the same connection is not read', async () => {
+describe("the watch service", { timeout: 20_000 }, () => {
+  it("continues a watch while another on the same connection is not being read", async () => {
     await using setting = await Setting.create()
     await setting.watch()
     const got = revisionsOf(await setting.watch())
@@ -113,7 +113,7 @@ describe('the service for watches', { timeout: 20_000 }, () => {
     assert.deepEqual(got, revisions)
   })
 
-  it('names its cluster to a client that follows one, and refuses to follow up on another', async () => {
+  it("identifies its cluster to a following client, and refuses to resume from another cluster", async () => {
     await using setting = await Setting.create()
     setting.replica.put('key', 'value')
     const first = (stream: ClientHttp2Stream): Promise<WatchResponse> =>
@@ -134,7 +134,7 @@ describe('the service for watches', { timeout: 20_000 }, () => {
     assert.deepEqual([cluster, events.length], [undefined, 1], 'clients of earlier releases get news at once')
   })
 
-  it('ends a watch with the token of its client, which hears of nothing later', async () => {
+  it("ends a watch when the client's token expires, and sends no later events", async () => {
     const endMs = Date.now() + 200
     await using setting = await Setting.create(endMs)
     const watch = await setting.watch()
@@ -153,7 +153,7 @@ describe('the service for watches', { timeout: 20_000 }, () => {
     await until('the end of the watch', () => setting.watches.size === 0)
   })
 
-  it('goes on with a watch that had to wait for others of its client as soon as they are read', async () => {
+  it("resumes a watch blocked by the client's other watches as soon as they are read", async () => {
     await using setting = await Setting.create()
     setting.replica.put('key', 'x'.repeat(900_000))
     const watches: ClientHttp2Stream[] = []

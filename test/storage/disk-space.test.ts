@@ -6,7 +6,7 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 
 const GIB = 1024 ** 3
 
-describe('the free space of a disk', () => {
+describe("free disk space", () => {
   /** A disk of 100 GiB with 10 GiB left, in blocks of 4 KiB that are sent 256 at a time, as on the mounts of Docker Desktop. */
   const mount = { bsize: 1024 ** 2, blocks: (100 * GIB) / 4096, bavail: (10 * GIB) / 4096 }
   const right = { freeBytes: 10 * GIB, totalBytes: 100 * GIB }
@@ -15,7 +15,7 @@ describe('the free space of a disk', () => {
     return new SpaceFinder('/data', { statfs: () => Promise.resolve({ ...mount, ...found }), blockBytes })
   }
 
-  it('is counted in blocks, not in transfers', async () => {
+  it("is counted by block size, not transfer size", async () => {
     const nobody = () => assert.fail('nobody needs to be asked')
     assert.deepEqual(await finder({ frsize: 4096 }, nobody).space(), right)
     assert.deepEqual(await finder({ bsize: 4096 }, nobody).space(), right)
@@ -27,12 +27,12 @@ describe('the free space of a disk', () => {
     assert.deepEqual(await large.space(), right)
   })
 
-  it('is rather too small than too large if the size of a block cannot be found', async () => {
+  it("is underestimated if the block size is unknown", async () => {
     assert.deepEqual(await finder({}, () => Promise.reject(new Error('ENOENT'))).space(), right)
     assert.deepEqual(await finder({}, () => Promise.resolve(Number.NaN)).space(), right)
   })
 
-  it('is what the system says', async (t) => {
+  it("matches what the system reports", async (t) => {
     const folder = temporaryFolder()
     const { totalBytes, freeBytes } = await new SpaceFinder(folder).space()
     assert.ok(freeBytes > 0 && freeBytes <= totalBytes)

@@ -71,8 +71,8 @@ async function crashAnywhere(
   }
 }
 
-describe('a log that is cut (§5)', () => {
-  it('is whole after a crash between any two I/O steps: it begins at a record, its boundary before it', async () => {
+describe("a trimmed log (§5)", () => {
+  it("is intact after a crash between any two I/O steps: it starts at a record, preceded by its boundary", async () => {
     const begins = new Set<number>()
     const crashes = await crashAnywhere(cut, ({ boundary, last, tail }, crashed) => {
       begins.add(boundary.index)
@@ -91,7 +91,7 @@ describe('a log that is cut (§5)', () => {
     )
   })
 
-  it('goes as fast as it comes, however large the appends are', async () => {
+  it("shrinks as fast as it grows, however large the appends are", async () => {
     const store = await storeOn(new MemoryDisk())
     await store.create('state-1')
     await store.open({ ...ALL, cutStepBytes: 1000 })
@@ -109,7 +109,7 @@ describe('a log that is cut (§5)', () => {
     await store.close()
   })
 
-  it('is cut at most a thousand records at a time', async () => {
+  it("is trimmed by at most 1000 records at a time", async () => {
     const disk = new MemoryDisk()
     const store = await storeOn(disk)
     await store.create('state-1')
@@ -131,7 +131,7 @@ describe('a log that is cut (§5)', () => {
     assert.ok(boundary.index > 4500, `it begins behind ${boundary.index}`)
   })
 
-  it('gives its space back once enough of it is gone', async () => {
+  it("frees its space once enough has been trimmed", async () => {
     const ranges: [Uint8Array, Uint8Array][] = []
     const disk = new MemoryDisk()
     const database = await disk.openDatabase('log', OPTIONS)
@@ -207,7 +207,7 @@ describe('a log that is cut (§5)', () => {
     ],
   ]
   for (const [what, damage, message] of damages) {
-    it(`is refused where ${what}`, async () => {
+    it(`is rejected if ${what}`, async () => {
       const disk = await written()
       const store = await storeOn(disk)
       await store.open(ALL)

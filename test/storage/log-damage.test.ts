@@ -101,8 +101,8 @@ function entryOfNewKind(): Uint8Array {
   return bytes
 }
 
-describe('a log of a newer version', () => {
-  it('is not taken for damaged, and nothing in it is skipped', async () => {
+describe("a log from a newer version", () => {
+  it("is not reported as damaged, and nothing in it is skipped", async () => {
     const refusals: [Uint8Array, RegExp][] = [
       [
         entryOfNewKind(),
@@ -125,14 +125,14 @@ describe('a log of a newer version', () => {
 })
 
 describe('a damaged log', () => {
-  it('is not what the undamaged one is', async () => {
+  it("opens when the damage is left out (control case)", async () => {
     const store = await storeOn(await logWith(async () => {}))
     const found = await store.open(ALL)
     assert.deepEqual(found.last, positionAt(LOG, 12))
     assert.deepEqual(found.hardState, { currentTerm: 2, votedFor: 'n2' })
   })
 
-  it('is refused for every single flipped bit of a record', async () => {
+  it("is rejected for any flipped bit in a record", async () => {
     const record = Buffer.from(concatEntries(LOG.slice(4, 8)))
     for (let position = 0; position < record.length; position++) {
       const flipped = Buffer.from(record)
@@ -144,7 +144,7 @@ describe('a damaged log', () => {
     }
   })
 
-  it('is refused for every single flipped bit of the state record', async () => {
+  it("is rejected for any flipped bit in the state record", async () => {
     const [key, record] = stateRecord({ ...(await currentState()), votedFor: 'n2' })
     for (let position = 0; position < record.length; position++) {
       const flipped = Buffer.from(record)
@@ -157,7 +157,7 @@ describe('a damaged log', () => {
     )
   })
 
-  it('is refused where a record is missing, cut short, or another one', async () => {
+  it("is rejected if a record is missing, truncated or replaced", async () => {
     await assertRefused(({ database }) => remove(database, 1), /entries 1 to 4 are missing/)
     await assertRefused(({ database }) => remove(database, 5), /entries 5 to 8 are missing/)
     await assertRefused(
@@ -179,7 +179,7 @@ describe('a damaged log', () => {
     await assertRefused(({ database }) => put(database, Buffer.of(0, 1), elsewhere), /whose key is not an index/)
   })
 
-  it('is refused where an older, whole record stands in the place of the last', async () => {
+  it("is rejected if an older, intact record replaces the last one", async () => {
     const older = commands(positionAt(LOG, 8), 2, 4, 64)
     await assertRefused(
       ({ database }) => put(database, indexKey(9), concatEntries(older)),
@@ -187,7 +187,7 @@ describe('a damaged log', () => {
     )
   })
 
-  it('is refused where terms fall between records', async () => {
+  it("is rejected if the term decreases between records", async () => {
     const fallen = sealEntries(positionAt(LOG, 8), 1, [{ kind: EntryKind.NoOp, data: new Uint8Array(0) }])
     await assertRefused(
       ({ database }) => put(database, indexKey(9), concatEntries(fallen)),
@@ -195,7 +195,7 @@ describe('a damaged log', () => {
     )
   })
 
-  it('is refused where the state record does not fit the entries', async () => {
+  it("is rejected if the state record does not match the entries", async () => {
     await assertRefused(
       ({ database }) => putState(database, { firstIndex: 2 }),
       /says that it starts at entry 2/,
@@ -207,7 +207,7 @@ describe('a damaged log', () => {
     await assertRefused(({ database }) => putState(database, { lastIndex: 11 }), /entry 11 had been written/)
   })
 
-  it('is refused where it is behind its mark', async () => {
+  it("is rejected if it ends before its mark", async () => {
     await assertRefused(
       ({ disk }) => putMark(disk, 5, 2, 'n2'),
       /ends at batch 4, but batch 5 had been written/,
@@ -231,7 +231,7 @@ describe('a damaged log', () => {
     )
   })
 
-  it('is refused where the mark is missing, or broken in both slots', async () => {
+  it("is rejected if the mark is missing or corrupt in both slots", async () => {
     await assertRefused(async ({ disk }) => disk.removeFile('mark'), /mark in memory is missing, or corrupt/)
     await assertRefused(async ({ disk }) => {
       await breakSlot(disk, 0)
@@ -243,7 +243,7 @@ describe('a damaged log', () => {
     )
   })
 
-  it('is none where one slot of the mark is torn: the other one counts, and the torn one is written next', async () => {
+  it("is not reported if one mark slot is torn: the other is used, and the torn one is written next", async () => {
     for (const slot of [0, 1]) {
       const disk = await logWith(({ disk }) => breakSlot(disk, slot))
       const store = await storeOn(disk)
@@ -256,7 +256,7 @@ describe('a damaged log', () => {
     }
   })
 
-  it('is found by a read, too', async () => {
+  it("is also detected by a read", async () => {
     const disk = await logWith(async () => {})
     const store = await storeOn(disk)
     await store.open(ALL)
@@ -278,7 +278,7 @@ describe('a damaged log', () => {
 })
 
 describe('the keys of a log', () => {
-  it('have its state before all entries, which LevelDB would merge with each new one', () => {
+  it("sort its state before all entries, which LevelDB would otherwise merge with each new state", () => {
     for (const index of [1, 255, 2 ** 32, Number.MAX_SAFE_INTEGER]) {
       assert.ok(Buffer.compare(STATE_KEY, indexKey(index)) < 0)
       assert.ok(Buffer.compare(ENTRY_KEYS.gte, indexKey(index)) <= 0)
@@ -288,8 +288,8 @@ describe('the keys of a log', () => {
   })
 })
 
-describe('a log whose process ends', () => {
-  it('holds what was acknowledged, whatever the step, and fits its mark', async () => {
+describe("a log whose process crashes", () => {
+  it("keeps acknowledged writes and matches its mark, at any step", async () => {
     const replacement = commands(positionAt(LOG, 6), 3, 2)
     for (let steps = 0, crashed = true; crashed; steps++) {
       const disk = await logWith(async () => {})
@@ -342,7 +342,7 @@ describe('a log whose process ends', () => {
     }
   })
 
-  it('does not call a failed write done', async () => {
+  it("does not report a failed write as complete", async () => {
     const disk = new MemoryDisk()
     const store = await storeOn(disk)
     await store.create('state-1')
@@ -351,7 +351,7 @@ describe('a log whose process ends', () => {
     await assert.rejects(store.append([write(LOG)]), DiskError)
   })
 
-  it('takes nothing more after a write that failed, though the disk may work again: what is there, nobody knows', async () => {
+  it("accepts nothing after a failed write, even if the disk recovers: its contents are unknown", async () => {
     const disk = new MemoryDisk()
     const database = await disk.openDatabase('log', OPTIONS)
     let fails = false

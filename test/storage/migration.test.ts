@@ -89,7 +89,7 @@ async function load(disk: Disk, { clock }: Pick<Process, 'clock'>, flags = {}) {
   return { ...found, peers, incarnation: directory.identity.incarnation, states }
 }
 
-describe('the migration of a data directory', () => {
+describe("data directory migration", () => {
   const images = new Map<string, DiskImage>()
   before(async () => {
     for (const name of ['cluster', 'young'] as const) {
@@ -109,7 +109,7 @@ describe('the migration of a data directory', () => {
   }
 
   for (const name of ['cluster', 'young']) {
-    it(`goes on after a crash at any of its steps (${name})`, () =>
+    it(`resumes after a crash at any step (${name})`, () =>
       outsidePromises(() => {
         const wanted = machineWith(name).run(load)!
         assert.equal(wanted.states, 1)
@@ -138,7 +138,7 @@ describe('the migration of a data directory', () => {
       }))
   }
 
-  it('is refused to another node and to another cluster, before anything is changed', () =>
+  it("is refused for another node or cluster before anything is changed", () =>
     outsidePromises(() => {
       for (const flags of [{ id: 'n2' }, { clusterName: 'other' }]) {
         const machine = machineWith('cluster')
@@ -148,7 +148,7 @@ describe('the migration of a data directory', () => {
       }
     }))
 
-  it('does not begin without enough space', () =>
+  it("does not start without enough space", () =>
     outsidePromises(() => {
       const machine = machineWith('cluster')
       machine.temper.freeBytes = 300_000
@@ -157,7 +157,7 @@ describe('the migration of a data directory', () => {
       assert.deepEqual(machine.disk.image(), images.get('cluster'))
     }))
 
-  it('says how far it is', () =>
+  it("reports its progress", () =>
     outsidePromises(() => {
       const shares: number[] = []
       machineWith('cluster').run(async (disk, { clock }) => {
@@ -171,7 +171,7 @@ describe('the migration of a data directory', () => {
     }))
 })
 
-describe('the conversion of a state with packs of history', () => {
+describe("the conversion of a state with history packs", () => {
   let rows: readonly [Uint8Array, Uint8Array][]
   before(async () => (rows = (await contentOf('cluster')).get('state-1') as typeof rows))
 
@@ -187,7 +187,7 @@ describe('the conversion of a state with packs of history', () => {
     return (await KvStateMachine.restore(store)).stateHash()
   }
 
-  it('is refused if any row is missing, changed, or under the key of another', async () => {
+  it("is refused if any row is missing, modified, or stored under another row's key", async () => {
     const { compactedRevision } = answers
     let refused = 0
     for (const row of rows) {
@@ -209,7 +209,7 @@ describe('the conversion of a state with packs of history', () => {
     assert.ok(refused > 50, `${refused}`)
   })
 
-  it('takes back a checkpoint that a crash has cut off', async () => {
+  it("rolls back a checkpoint interrupted by a crash", async () => {
     const wanted = await converted(rows)
     const next = answers.revision + 100
     const keyOf = (name: string) => Buffer.from(`k${name}`)

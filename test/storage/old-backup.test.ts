@@ -33,16 +33,16 @@ async function* piecesOf(file: Buffer): AsyncGenerator<Buffer> {
   for (let at = 0; at < file.length; at += 1000) yield file.subarray(at, at + 1000)
 }
 
-describe('a backup of the version that kept present and history apart', () => {
+describe("a backup from the version that stored current values and history separately", () => {
   let file: Buffer
   before(() => (file = recorded(2, 'backup')))
 
-  it('says what it holds', async () => {
+  it("reports its contents", async () => {
     const { head, meta, tally } = await readBackup(piecesOf(file), { name: 'backup', destination: nowhere() })
     assert.deepEqual([head.clusterName, meta.revision, tally.keys, tally.sessions], ['old', 49, 28, 1])
   })
 
-  it('gives all keys with their values and numbers', async () => {
+  it("restores all keys with their values and metadata", async () => {
     const { machine } = await restored(file)
     const found = (key: string): unknown[] | undefined => {
       const record = machine.get(bytes(key))
@@ -59,7 +59,7 @@ describe('a backup of the version that kept present and history apart', () => {
     assert.deepEqual(found('empty'), ['', 43, 43, 1])
   })
 
-  it('goes on with the next revision, and with the history', async () => {
+  it("continues with the next revision and keeps the history", async () => {
     const { store, machine } = await restored(file)
     assert.deepEqual([machine.revision, machine.compactedRevision, machine.sessionCount], [49, 0, 1])
     const log = new LogMaker()
@@ -87,7 +87,7 @@ describe('a backup of the version that kept present and history apart', () => {
     }
   })
 
-  it('of an empty cluster gives an empty store, whose first change everybody sees', async () => {
+  it("of an empty cluster restores an empty store, whose first change is visible to everyone", async () => {
     const { machine } = await restored(recorded(2, 'empty-backup'))
     assert.equal(machine.revision, 0)
     const early = machine.changesFrom(1)!
@@ -101,7 +101,7 @@ describe('a backup of the version that kept present and history apart', () => {
     }
   })
 
-  it('is refused with flipped bytes, and cut off', async () => {
+  it("is rejected if bytes are flipped or it is truncated", async () => {
     const refused = async (damaged: Buffer, at: string): Promise<void> => {
       await assert.rejects(
         readBackup(piecesOf(damaged), { name: 'backup', destination: nowhere() }),
@@ -146,7 +146,7 @@ describe('a backup of the version that kept present and history apart', () => {
       taker.finish()
     }
 
-    it('is refused without any of its keys, though every row is whole', () => {
+    it("is rejected if any key is missing, even though every row is intact", () => {
       take(rows)
       // The records of deleted keys are not needed.
       const keys = rows.filter(({ key }) => /^k(?!key\/2[5-8])/.test(Buffer.from(key).toString()))
@@ -157,7 +157,7 @@ describe('a backup of the version that kept present and history apart', () => {
       }
     })
 
-    it('is refused with a row under the key of another', () => {
+    it("is rejected if a row is stored under another row's key", () => {
       const [one, other] = [rows.at(-3)!, rows.at(-4)!]
       const swapped = rows.map((row) => (row === one ? { ...row, value: other.value } : row))
       assert.throws(() => take(swapped), DamagedDataError)

@@ -97,7 +97,7 @@ describe('recovery', () => {
     }
   }
 
-  it('finds nothing where nothing is damaged, and changes nothing', async () => {
+  it("finds nothing in an intact directory, and changes nothing", async () => {
     const directory = fresh()
     const found = await examine(await NodeDisk.open(directory), CLOCK)
     assert.equal(found.damage, undefined)
@@ -106,7 +106,7 @@ describe('recovery', () => {
     assert.deepEqual(await contentOf(directory), whole)
   })
 
-  it('tells damage of what was promised from damage of the state', async () => {
+  it("distinguishes damage to promised data from damage to the state", async () => {
     for (const [damage, part] of [
       [(directory) => rmSync(join(directory, 'mark')), 'promises'],
       [(directory) => rmSync(join(directory, 'identity')), 'promises'],
@@ -126,7 +126,7 @@ describe('recovery', () => {
     }
   })
 
-  it('leaves alone what is no data directory, or in use', async () => {
+  it("does not touch a directory that is in use or is not a data directory", async () => {
     const empty = temporaryFolder()
     await assert.rejects(examine(await NodeDisk.open(empty), CLOCK), WrongDirectoryError)
     const used = await load(fresh())
@@ -134,7 +134,7 @@ describe('recovery', () => {
     await used.directory.close()
   })
 
-  it('has a state made anew from a log that begins with its first entry', async () => {
+  it("rebuilds the state from a log that starts at its first entry", async () => {
     for (const damage of [breakTable, (d: string) => rmSync(join(d, 'state-1'), { recursive: true })]) {
       const directory = fresh()
       damage(directory)
@@ -145,7 +145,7 @@ describe('recovery', () => {
     }
   })
 
-  it("takes another node's state where the log has been cut, and keeps what the log holds behind it", async () => {
+  it("takes another node's state if the log was trimmed, and keeps the log entries after it", async () => {
     const { last: whereItEnds, hardState: promised } = await recoveredOf(fresh())
     const end = whereItEnds.index
     for (const index of [end - 20, end]) {
@@ -163,7 +163,7 @@ describe('recovery', () => {
     }
   })
 
-  it('goes on from a state that is ahead of its log, in no older term, without a vote that it did not give', async () => {
+  it("continues from a state ahead of its log, without lowering the term or inventing a vote", async () => {
     const directory = await withCutLog(100)
     const state = await peerState(Infinity, 2)
     await rebuild(directory, (disk, log) => rebuildFromPeer(disk, CLOCK, log, state))
@@ -175,7 +175,7 @@ describe('recovery', () => {
     await loaded.directory.close()
   })
 
-  it('takes a state that ends where the log begins, and no older one', async () => {
+  it("accepts a state that ends where the log starts, but not an older one", async () => {
     const directory = await withCutLog(580)
     const older = await peerState(570)
     await assert.rejects(
@@ -188,7 +188,7 @@ describe('recovery', () => {
     assert.equal((await contentOf(directory)).state, whole.state)
   })
 
-  it('changes nothing where what comes is no whole state', async () => {
+  it("changes nothing if the received state is incomplete", async () => {
     const directory = await withCutLog(200)
     const { meta, chunks } = await peerState()
     const all: Uint8Array[] = []
@@ -205,7 +205,7 @@ describe('recovery', () => {
     assert.equal((await contentOf(directory)).state, whole.state)
   })
 
-  it('copies all that a directory holds, also what is in the log alone, and leaves it as it is', async () => {
+  it("copies all of a directory's data, including what is only in the log, without modifying it", async () => {
     const directory = fresh()
     const names = readdirSync(directory)
     const disk = await NodeDisk.open(directory)

@@ -115,7 +115,7 @@ function roundTrip(name: string, open: () => Promise<Disk>): void {
     let disk: Disk
     before(async () => (disk = await open()))
 
-    it('a state that is built from one is the same, row by row, though writes went on meanwhile', async () => {
+    it("a state built from one is identical row by row, despite concurrent writes", async () => {
       const source = await Machine.on(levelStore(disk, 'state-1', true))
       await source.fill()
       const rows = await rowsOf(source.store)
@@ -159,8 +159,8 @@ roundTrip('LevelDB', async () => {
 
 roundTrip('a disk in memory', async () => new MemoryDisk())
 
-describe('snapshots of a state', () => {
-  it('there is none before the first checkpoint', async () => {
+describe("a state snapshot", () => {
+  it("does not exist before the first checkpoint", async () => {
     for (const store of [levelStore(new MemoryDisk(), 'state-1', true), new MemoryStateStore()]) {
       await store.open()
       const machine = await KvStateMachine.restore(store)
@@ -169,7 +169,7 @@ describe('snapshots of a state', () => {
     }
   })
 
-  it('the store in memory gives the same chunks, as of the same moment', async () => {
+  it("has the same chunks, as of the same time, from the in-memory store", async () => {
     const memory = await Machine.on(new MemoryStateStore())
     await memory.fill()
     const snapshot = await memory.snapshot()
@@ -189,7 +189,7 @@ describe('snapshots of a state', () => {
     assert.equal((await KvStateMachine.restore(site.store)).stateHash(), snapshot.meta.stateHash)
   })
 
-  it('goes on after any chunk with the same chunks, also within a long value', async () => {
+  it("resumes after any chunk with the same chunks, even within a long value", async () => {
     const { source, chunks } = await filled()
     const snapshot = await source.snapshot()
     assert.ok(
@@ -212,7 +212,7 @@ describe('snapshots of a state', () => {
     )
   })
 
-  it('names a row of the sender that is not what was written', async () => {
+  it("reports a corrupt row on the sender", async () => {
     const { source } = await filled()
     await source.store.write([[numberedKey(Prefix.Row, 1), bytes('something else')]])
     await assert.rejects(all(await source.snapshot()), DamagedDataError)
@@ -220,7 +220,7 @@ describe('snapshots of a state', () => {
 })
 
 describe('building a state from a snapshot', () => {
-  it('a chunk with a flipped bit, out of order or twice changes nothing: the right one can follow', async () => {
+  it("ignores a corrupt, out-of-order or duplicate chunk, so that the right one can follow", async () => {
     const { disk, meta, chunks } = await filled()
     const builder = await createSnapshotBuilder({ disk, name: 'state-2', clock, meta })
     assert.equal(builder.cursor, undefined)
@@ -252,7 +252,7 @@ describe('building a state from a snapshot', () => {
     assert.ok(!(await disk.list()).includes('state-2'))
   })
 
-  it('is refused where a row lacks, or is another than its meta says, though every chunk is whole', async () => {
+  it("is refused if a row is missing or does not match the meta record, even though every chunk is intact", async () => {
     const key = numberedKey(Prefix.Row, 1)
     // The same row with another value.
     const other = await Machine.on(new MemoryStateStore())
@@ -269,7 +269,7 @@ describe('building a state from a snapshot', () => {
     }
   })
 
-  it('is refused where an old change is marked as the present one of its key', async () => {
+  it("is refused if an old change is marked as its key's current one", async () => {
     const { disk, source } = await filled()
     const before = source.machine.presentRows()
     source.put('key 5', 'changed')
@@ -291,7 +291,7 @@ describe('building a state from a snapshot', () => {
     }
   })
 
-  it('is refused where the chunks are of another snapshot', async () => {
+  it("is refused if the chunks belong to another snapshot", async () => {
     const { disk, source, chunks } = await filled()
     source.put('one', 'more')
     await source.checkpoint()
@@ -300,7 +300,7 @@ describe('building a state from a snapshot', () => {
     await assert.rejects(builder.add(chunks[0]!.bytes), refused(true))
   })
 
-  it('is refused where what the snapshot says about itself is damaged', async () => {
+  it("is refused if the snapshot's metadata is damaged", async () => {
     const { disk, meta } = await filled()
     const flipped = Buffer.from(meta)
     flipped[9]! ^= 4
@@ -311,7 +311,7 @@ describe('building a state from a snapshot', () => {
     )
   })
 
-  it('what was built up to a crash is no state, and goes when it is begun anew', async () => {
+  it("does not treat a build interrupted by a crash as a state, and removes it on restart", async () => {
     const { disk, meta, chunks } = await filled()
     const builder = await createSnapshotBuilder({ disk, name: 'state-2', clock, meta })
     await addAll(builder, chunks)
@@ -331,7 +331,7 @@ describe('building a state from a snapshot', () => {
     assert.equal((await KvStateMachine.restore(built)).stateHash(), again.meta.stateHash)
   })
 
-  it('leaves the disk without a trace when it is discarded', async () => {
+  it("leaves nothing on disk when it is discarded", async () => {
     const { source, meta, chunks } = await filled()
     const directory = temporaryFolder()
     try {
@@ -346,7 +346,7 @@ describe('building a state from a snapshot', () => {
     }
   })
 
-  it('a store that is closed gives no snapshot', async () => {
+  it("a closed store provides no snapshot", async () => {
     const { source } = await filled()
     await source.store.close()
     await assert.rejects(source.snapshot(), BrokenInvariantError)

@@ -98,7 +98,7 @@ describe('the gRPC transport', () => {
     )
   })
 
-  it('gives up a peer that accepts and never answers, one attempt at a time, and finds it when it comes to its senses', async (t) => {
+  it("abandons a peer that accepts but never responds, one attempt at a time, and reconnects when it recovers", async (t) => {
     const sockets = new Set<Socket>()
     let most = 0
     const mute = createServer((socket) => {
@@ -120,7 +120,7 @@ describe('the gRPC transport', () => {
     assert(most <= 2, `${most} connections at a time`)
   })
 
-  it('closes its connections when it is closed, also one that was never answered', async (t) => {
+  it("closes its connections on close, including one that never got a response", async (t) => {
     const sockets = new Set<Socket>()
     const mute = createServer((socket) => {
       sockets.add(socket.on('close', () => sockets.delete(socket)).on('error', () => {}))
@@ -136,7 +136,7 @@ describe('the gRPC transport', () => {
     await lab.until('the connection is gone', () => sockets.size === 0 && lab.front('n2').connections === 0)
   })
 
-  it('is found at once by a node that has been waiting for it: it knocks', async () => {
+  it("knocks, so that a node waiting for it connects immediately", async () => {
     const clock = systemClock()
     const timeless = { ...clock, after: () => ({ cancel: () => {} }) }
     const n1 = await lab.start('n1', { clock: timeless })
@@ -145,7 +145,7 @@ describe('the gRPC transport', () => {
     await lab.until('they are connected', () => n1.heard.isConnected('n2') && n2.heard.isConnected('n1'))
   })
 
-  it('finds a node that has moved, and is not led astray by another that only claims to be it', async (t) => {
+  it("finds a node that has moved, and is not misled by an impostor", async (t) => {
     const wide = await grpcLab(['n1', 'n2', 'elsewhere', 'nowhere'])
     t.after(() => wide.close())
     const movedTo = (at: string, incarnation: number): NodeOptions => {
@@ -168,7 +168,7 @@ describe('the gRPC transport', () => {
     await wide.until('they are connected again', () => n1.heard.isConnected('n2'))
   })
 
-  it('finds a node at once that comes back after a power loss: nobody has ended the old stream', async () => {
+  it("reconnects immediately to a node that returns after a power loss, with the old stream never closed", async () => {
     const startedWith = (random: number): NodeOptions => ({
       electionMs: 60_000,
       greeting: {
@@ -186,7 +186,7 @@ describe('the gRPC transport', () => {
     assert.equal(n1.heard.admitted.at(-1)!.starts[0]!.count, 2)
   })
 
-  it('notices on both sides that packets get lost', async () => {
+  it("detects packet loss on both sides", async () => {
     const n1 = await lab.start('n1', { electionMs: ELECTION_MS })
     const n2 = await lab.start('n2', { electionMs: ELECTION_MS })
     await lab.until('they are connected', () => n1.heard.isConnected('n2') && n2.heard.isConnected('n1'))
@@ -207,7 +207,7 @@ describe('the gRPC transport', () => {
     )
   })
 
-  it('resets the stream of a dialer that does not read, and keeps no more for it than the limit', async (t) => {
+  it("resets the stream of a dialer that does not read, and buffers no more than the limit", async (t) => {
     const n2 = await lab.start('n2', { maxUnsentBytes: 1 << 20, electionMs: 60_000 })
     const { call, frames, error } = rawDialer(t, 'n2')
     call.write(hello('n1', 'n2'))
@@ -261,7 +261,7 @@ describe('the gRPC transport', () => {
     assert.match(n1.heard.events.join(), /^lost n2: n2 sent an invalid peer protocol frame: [^,]+$/)
   })
 
-  it('takes a stream for lost that carries a message in the name of another node', async (t) => {
+  it("drops a stream that carries a message in another node's name", async (t) => {
     const n2 = await lab.start('n2')
     const { call, frames, error } = rawDialer(t, 'n2')
     call.write(hello('n1', 'n2'))
@@ -272,7 +272,7 @@ describe('the gRPC transport', () => {
     assert.match(n2.heard.events.at(-1)!, /^lost n1: n1 sent n2 a message addressed from n3 to n2/)
   })
 
-  it('tells both sides that the other one lives while a long frame comes in piece by piece', async (t) => {
+  it("keeps both sides aware that the other is alive while a long frame arrives in chunks", async (t) => {
     const n2 = await lab.start('n2', { electionMs: 60_000 })
     const session = connectHttp2(`http://${lab.front('n2').address}`)
     t.after(() => session.destroy())
@@ -302,13 +302,13 @@ describe('the gRPC transport', () => {
     assert.equal(heard, PREFIX_BYTES, 'which needs no answer')
   })
 
-  it('forgets who connects and says nothing', async (t) => {
+  it("drops a dialer that connects and sends nothing", async (t) => {
     await lab.start('n2')
     const { error } = rawDialer(t, 'n2')
     await lab.until('the stream is closed', () => error() !== undefined)
   })
 
-  it('answers a stream before its start with a status that says so', async (t) => {
+  it("rejects a stream with an explanatory status before it has started", async (t) => {
     const n2 = await lab.start('n2')
     await n2.transport.close()
     const { error } = rawDialer(t, 'n2')
@@ -316,7 +316,7 @@ describe('the gRPC transport', () => {
     assert.equal(error()!.details, 'n2 is starting or stopping')
   })
 
-  it('says in its refusal who it is', async (t) => {
+  it("identifies itself in a refusal", async (t) => {
     await lab.start('n2')
     const { call, frames } = rawDialer(t, 'n2')
     call.write(hello('n7', 'n2'))
@@ -326,7 +326,7 @@ describe('the gRPC transport', () => {
     assert.match(refusal.refusal, /^n7 is not among the members known to n2 \(n1\): add it to the cluster/)
   })
 
-  it('refuses a node of the version before, whose snapshots are of other rows', async (t) => {
+  it("refuses a node of the previous version, whose snapshots use another row format", async (t) => {
     await lab.start('n2')
     const { call, frames } = rawDialer(t, 'n2')
     call.write(hello('n1', 'n2', { min: 1, max: 1 }))
@@ -335,7 +335,7 @@ describe('the gRPC transport', () => {
     assert.match(refusal, /^n1 speaks version 1 of the peer protocol, n2 speaks version 2 /)
   })
 
-  it('takes no word on itself from a dialer that it has not admitted', async (t) => {
+  it("ignores claims about itself from a dialer that it has not admitted", async (t) => {
     let admit: () => void = () => {}
     const decision = new Promise<undefined>((resolve) => (admit = () => resolve(undefined)))
     const n2 = await lab.start('n2', { admit: () => decision })
@@ -349,7 +349,7 @@ describe('the gRPC transport', () => {
     assert(!n2.heard.events.some((event) => event.startsWith('judged')))
   })
 
-  it('tells nobody its incarnation whom it has not admitted: who knows it can pretend to be the node', async (t) => {
+  it("reveals its incarnation only to admitted peers, since it allows impersonating the node", async (t) => {
     const admit: NodeOptions['admit'] = async (peer) =>
       peer.incarnation === 1 ? { reason: 'not the n1 it knows' } : undefined
     await lab.start('n2', { incarnation: 4711, admit })

@@ -67,7 +67,7 @@ const hex = (text: string): Buffer => Buffer.from(text.replaceAll(' ', ''), 'hex
 
 describe('bytes from the network and from files', () => {
   for (const decoder of DECODERS) {
-    it(`${decoder.name} takes or refuses`, () => {
+    it(`${decoder.name} accepts or rejects them`, () => {
       for (const bytes of decoder.valid) decoder.decode(bytes)
       const bad = fc.oneof(
         { weight: 9, arbitrary: mutated(decoder.valid) },
@@ -80,7 +80,7 @@ describe('bytes from the network and from files', () => {
     })
   }
 
-  it('a snapshot is taken or refused', async () => {
+  it("a snapshot is accepted or rejected", async () => {
     const { head, chunks } = await smallCopy()
     const meta = decodeSnapshotMeta(head.meta)
     const body = chunks[0]!.subarray(0, -5)
@@ -98,7 +98,7 @@ describe('bytes from the network and from files', () => {
     )
   })
 
-  it('go through a decoder of this list', () => {
+  it("go through a decoder in this list", () => {
     const known = ['./decoders.ts', '../recorded/examples.ts']
       .map((path) => readFileSync(new URL(path, import.meta.url), 'utf8'))
       .join('\n')
@@ -119,7 +119,7 @@ describe('bytes from the network and from files', () => {
     assert.deepEqual(missing, [])
   })
 
-  it('take neither long nor much memory', { skip: GIVEN === undefined && 'only in a long search' }, () => {
+  it("use little time and memory", { skip: GIVEN === undefined && 'only in a long search' }, () => {
     const memory = memoryMeter()
     for (const decoder of DECODERS) {
       for (const valid of decoder.valid) {
@@ -140,14 +140,14 @@ describe('bytes from the network and from files', () => {
   })
 })
 
-describe('bad input that once did harm', () => {
-  it('a list of millions of empty messages, which took fifty times its size', () => {
+describe("bad input regressions", () => {
+  it("a list of millions of empty messages, which used fifty times its size in memory", () => {
     const empty = (tag: number): Buffer => Buffer.alloc(2 * (MAX_ITEMS + 1), Buffer.of(tag, 0))
     assert.throws(() => membersRequest.decode(empty(0x0a)), WireError)
     assert.throws(() => decodeChunk(empty(0x12)), WireError)
   })
 
-  it('a part that comes again and again, which took many seconds to read', () => {
+  it("a field repeated many times, which took many seconds to decode", () => {
     const [range, step] = ['2a00', '2200']
     for (const [decode, bytes] of [
       [rangeRequest.decode, `${range} ${range}`],
@@ -166,12 +166,12 @@ describe('bad input that once did harm', () => {
       )
   })
 
-  it('a record of the state that makes no sense, although its checksum is right', () => {
+  it("an invalid state record with a correct checksum", () => {
     for (const body of ['4200', '07', '8a01 01 07'])
       assert.throws(() => decodeMeta(sealedRecord(META_KEY, hex(body))), DamagedDataError)
   })
 
-  it('a row of a snapshot that says it is larger than any memory', async () => {
+  it("a snapshot row that claims to be larger than any memory", async () => {
     const recorded = EXAMPLES.find(({ name }) => name === 'record: meta of the state')!.encode()
     const meta = decodeSnapshotMeta(recorded)
     const chunk = new Writer()
@@ -187,11 +187,11 @@ describe('bad input that once did harm', () => {
     await assert.rejects(new StateBuilder(meta, nowhere()).add(bytes), SnapshotError)
   })
 
-  it('a compressed block of five bytes that says it has 250 MB', () => {
+  it("a five-byte compressed block that claims to hold 250 MB", () => {
     assert.throws(() => expandSnappy(hex('80 e5 9a 77 00')), /claims to have 250000000 bytes/)
   })
 
-  it('a file with the right checksum of something that is no JSON', () => {
+  it("a file with a correct checksum but invalid JSON", () => {
     const line = '{"a":'
     const file = `${line}\ncrc32 ${crc32(line).toString(16).padStart(8, '0')}\n`
     assert.equal(decodeChecked(Buffer.from(file)), undefined)

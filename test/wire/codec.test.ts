@@ -48,8 +48,8 @@ const values: readonly Whole[] = [
   },
 ]
 
-describe('a message that is described by its fields', () => {
-  it('has the same bytes and values at its first use and when it is used often', () => {
+describe("a message defined by its fields", () => {
+  it("has the same bytes and values on first use and after frequent use", () => {
     const type = whole()
     for (const value of values) {
       const first = type.encode(value)
@@ -62,7 +62,7 @@ describe('a message that is described by its fields', () => {
     assert.equal(type.encode(values[0]!).toString('hex'), '2200')
   })
 
-  it('refuses wrong bytes in the same words', () => {
+  it("rejects invalid bytes with the same message", () => {
     const type = whole()
     for (let i = 0; i < 1000; i++) {
       assert.throws(() => type.decode(Buffer.alloc(0)), new WireError('there is no shape'))
@@ -73,7 +73,7 @@ describe('a message that is described by its fields', () => {
     }
   })
 
-  it('works where a program may make no code from strings', () => {
+  it("works when code generation from strings is disallowed", () => {
     const command = {
       session: 1,
       sequence: 2,

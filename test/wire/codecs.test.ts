@@ -43,7 +43,7 @@ import {
   result,
 } from './values.ts'
 
-describe('what stands in the log', () => {
+describe("log contents", () => {
   holdToContract({
     message: 'Command',
     arbitrary: command,
@@ -105,7 +105,7 @@ describe('what stands in the log', () => {
   })
 })
 
-describe('answers', () => {
+describe("responses", () => {
   holdToContract({
     message: 'CommandResult',
     arbitrary: result,
@@ -308,7 +308,7 @@ describe('frames between clients and nodes', () => {
   })
 })
 
-describe('what operators ask', () => {
+describe("operator requests", () => {
   const disk = fc.record({
     logBytes: uint,
     stateBytes: uint,

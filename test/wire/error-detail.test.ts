@@ -73,7 +73,7 @@ describe('errors over the wire', () => {
   for (const ErrorClass of classes) {
     for (const outcomeUnknown of [true, false]) {
       const sent = new ErrorClass('in words', { outcomeUnknown })
-      it(`${sent.name} comes back as itself, its outcome ${outcomeUnknown ? 'unknown' : 'known'}`, () => {
+      it(`${sent.name} round-trips with its outcome ${outcomeUnknown ? 'unknown' : 'known'}`, () => {
         const { code, message } = sent
         const detail = { code, message, notExecuted: !outcomeUnknown, leader: undefined }
         const got = toError(decodeErrorDetail(encodeErrorDetail(detail)), { write: true })
@@ -86,7 +86,7 @@ describe('errors over the wire', () => {
     }
   }
 
-  it('have the numbers of the .proto', () => {
+  it("use the numbers in the .proto file", () => {
     for (const ErrorClass of classes) {
       const { code } = new ErrorClass('')
       const detail = { code, message: '', notExecuted: false, leader: undefined }
@@ -95,14 +95,14 @@ describe('errors over the wire', () => {
     }
   })
 
-  it('of NOT_LEADER carry the leader', () => {
+  it("with NOT_LEADER carry the leader", () => {
     const detail = { code: 'NOT_LEADER', message: 'not me', notExecuted: true, leader } as const
     const got = toError(decodeErrorDetail(encodeErrorDetail(detail)), { write: true })
     assert.ok(got instanceof errors.NotLeaderError)
     assert.deepEqual(got.leader, leader)
   })
 
-  it('leave the outcome of a write unknown unless they say that it was not executed, of a read never', () => {
+  it("leave a write's outcome unknown unless marked as not executed, and never a read's", () => {
     const detail = { code: 'UNAVAILABLE' as const, message: '', notExecuted: false, leader: undefined }
     assert.equal(toError(detail, { write: true }).outcomeUnknown, true)
     assert.equal(toError({ ...detail, notExecuted: true }, { write: true }).outcomeUnknown, false)
@@ -118,14 +118,14 @@ describe('errors over the wire', () => {
     }
   })
 
-  it('of 6a6adbf have the reason that their words tell', () => {
+  it("from 6a6adbf get their reason from their message", () => {
     for (const [code, message, reason] of OLD_MESSAGES) {
       const bytes = oracleOf('ErrorDetail').serialize({ code, message, notExecuted: true })
       assert.equal(decodeErrorDetail(bytes).reason, reason, message)
     }
   })
 
-  it('have no other reason than the one that they name, whatever their words are', () => {
+  it("keep an explicit reason regardless of their message", () => {
     for (const [code, message] of OLD_MESSAGES) {
       const detail = { code, message, notExecuted: true, leader: undefined }
       const named = encodeErrorDetail({ ...detail, reason: 'INVALID_REQUEST' })
@@ -135,7 +135,7 @@ describe('errors over the wire', () => {
     }
   })
 
-  it('of a code that is not known yet are UNAVAILABLE, and keep what they say of the outcome', () => {
+  it("with an unknown code become UNAVAILABLE and keep their outcome", () => {
     for (const notExecuted of [true, false]) {
       const bytes = oracleOf('ErrorDetail').serialize({ code: 77, message: 'the future', notExecuted })
       const got = toError(decodeErrorDetail(bytes), { write: true })

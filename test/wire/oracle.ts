@@ -80,7 +80,7 @@ export function holdToContract<T>(contract: Contract<T>): void {
   const { message, arbitrary, encode, decode, plain } = contract
   const oracle = oracleOf(message)
 
-  it(`${message}: what it encodes is what any protobuf implementation makes of it`, () => {
+  it(`${message}: encodes what any protobuf implementation can read`, () => {
     fc.assert(
       fc.property(arbitrary, (value) => {
         const theirs = oracle.deserialize(oracle.serialize(plain(value)))
@@ -90,7 +90,7 @@ export function holdToContract<T>(contract: Contract<T>): void {
     )
   })
 
-  it(`${message}: it decodes what any protobuf implementation encodes`, () => {
+  it(`${message}: decodes what any protobuf implementation encodes`, () => {
     fc.assert(
       fc.property(arbitrary, (value) => {
         assert.deepEqual(normal(decode(oracle.serialize(plain(value)))), normal(value))
@@ -100,7 +100,7 @@ export function holdToContract<T>(contract: Contract<T>): void {
     )
   })
 
-  it(`${message}: bytes that were cut or changed are a WireError or a value, nothing else`, () => {
+  it(`${message}: truncated or modified bytes yield only a WireError or a value`, () => {
     fc.assert(
       fc.property(arbitrary, fc.nat(), fc.nat(), fc.integer({ min: 1, max: 255 }), (value, cut, at, flip) => {
         const whole = Buffer.from(encode(value))
@@ -112,14 +112,14 @@ export function holdToContract<T>(contract: Contract<T>): void {
     )
   })
 
-  it(`${message}: garbage is a WireError or a value, nothing else`, () => {
+  it(`${message}: garbage yields only a WireError or a value`, () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), (garbage) => survives(decode, garbage)),
       { ...RUNS, numRuns: 500 },
     )
   })
 
-  it(`${message}: fields that it does not know are passed over`, () => {
+  it(`${message}: unknown fields are skipped`, () => {
     fc.assert(
       fc.property(arbitrary, (value) => {
         assert.deepEqual(
@@ -131,7 +131,7 @@ export function holdToContract<T>(contract: Contract<T>): void {
     )
   })
 
-  it(`${message}: 2^53 − 1 passes and 2^53 is refused, in every uint64`, () => {
+  it(`${message}: every uint64 accepts 2^53 − 1 and rejects 2^53`, () => {
     const samples = fc.sample(contract.freeNumbers ?? arbitrary, { ...RUNS, numRuns: 30 }).map(plain)
     let tried = 0
     for (const sample of samples) {

@@ -7,7 +7,7 @@ import { RUNS, text, uint } from './oracle.ts'
 const hex = (text: string): Reader => new Reader(Buffer.from(text, 'hex'))
 
 describe('varints', () => {
-  it('have the lengths that the encoding says, at every boundary', () => {
+  it("have the specified length at every boundary", () => {
     for (let bits = 7; bits <= 49; bits += 7) {
       for (const value of [2 ** bits - 1, 2 ** bits]) {
         const writer = new Writer(0)
@@ -19,7 +19,7 @@ describe('varints', () => {
     }
   })
 
-  it('come back as they were', () => {
+  it("round-trip", () => {
     fc.assert(
       fc.property(uint, (value) => {
         const writer = new Writer(0)
@@ -30,13 +30,13 @@ describe('varints', () => {
     )
   })
 
-  it('of 2^53 − 1 pass and of 2^53 are refused', () => {
+  it("accept 2^53 − 1 and reject 2^53", () => {
     assert.equal(hex('ffffffffffffff0f').uint(), 2 ** 53 - 1)
     assert.throws(() => hex('8080808080808010').uint(), /does not fit in 53 bits/)
     assert.throws(() => hex('ffffffffffffffffff01').uint(), /does not fit in 53 bits/)
   })
 
-  it('may be longer than they need to be, but not than ten bytes', () => {
+  it("may be longer than necessary, up to ten bytes", () => {
     assert.equal(hex('8100').uint(), 1)
     assert.equal(hex('81808080808080808000').uint(), 1)
     assert.throws(() => hex('8180808080808080808000').uint(), /longer than ten bytes/)
@@ -44,7 +44,7 @@ describe('varints', () => {
     assert.throws(() => hex('').uint(), /truncated number/)
   })
 
-  it('are made of whole numbers from 0 to 2^53 − 1 only', () => {
+  it("encode only integers from 0 to 2^53 − 1", () => {
     for (const value of [-1, 0.5, 1000.5, NaN, Infinity, 2 ** 53]) {
       assert.throws(() => new Writer().varint(value), WireError, String(value))
     }
@@ -53,14 +53,14 @@ describe('varints', () => {
     }
   })
 
-  it('of 32 bits are refused above that', () => {
+  it("read as 32 bits reject larger values", () => {
     assert.equal(hex('ffffffff0f').uint32(), 2 ** 32 - 1)
     assert.throws(() => hex('8080808010').uint32(), /does not fit in 32 bits/)
   })
 })
 
 describe('the writer', () => {
-  it('stays in the buffer that it was given where that is exactly large enough', () => {
+  it("reuses the given buffer if it is exactly large enough", () => {
     const buffer = Buffer.alloc(13)
     const writer = new Writer(buffer)
     writer.bytes(2, Buffer.from('abc'))
@@ -113,7 +113,7 @@ describe('the writer', () => {
 })
 
 describe('the reader', () => {
-  it('reads texts as they were', () => {
+  it("round-trips strings", () => {
     fc.assert(
       fc.property(text, (value) => {
         const writer = new Writer(0)
@@ -126,12 +126,12 @@ describe('the reader', () => {
     )
   })
 
-  it('reads the text that is there, whichever is likely', () => {
+  it("reads the actual string, whichever one was expected", () => {
     for (const likely of ['n1', 'n2', 'n', 'n12', '']) assert.equal(hex('026e31').string(likely), 'n1')
     assert.equal(hex('01e9').string('\u00e9'), '\ufffd')
   })
 
-  it('refuses a length beyond the end, however large, and allocates nothing for it', () => {
+  it("rejects a length beyond the end, however large, without allocating", () => {
     for (const length of ['04', '7f', 'ffffffff0f', 'ffffffffffffff0f']) {
       assert.throws(() => hex(`${length}010203`).bytes(), WireError)
       assert.throws(() => hex(`${length}010203`).string(), WireError)
@@ -149,7 +149,7 @@ describe('the reader', () => {
     assert.throws(() => nested.bytes(), /truncated field/)
   })
 
-  it('refuses tags and wire types that there are not', () => {
+  it("rejects invalid tags and wire types", () => {
     assert.throws(() => hex('00').tag(), /invalid tag 0/)
     assert.throws(() => hex('07').tag(), /invalid tag 7/)
     assert.throws(() => hex('ffffffffff01').tag(), /invalid tag/)
@@ -159,21 +159,21 @@ describe('the reader', () => {
     assert.throws(() => hex('00000000000000').skip(WireType.Fixed64), /truncated field/)
   })
 
-  it('gives views, but for what is empty', () => {
+  it("returns views, except for empty values", () => {
     const bytes = Buffer.from('0361626300', 'hex')
     const reader = new Reader(bytes)
     assert.equal(reader.bytes().buffer, bytes.buffer)
     assert.equal(reader.bytes(), NO_BYTES)
   })
 
-  it('reads a view of a larger buffer from its own beginning', () => {
+  it("reads a view of a larger buffer from the view's own offset", () => {
     const view = new Uint8Array(Uint8Array.from([9, 9, 2, 7, 8, 9]).buffer, 2, 3)
     assert.deepEqual([...new Reader(view).bytes()], [7, 8])
   })
 })
 
-describe('the error of bytes that make no sense', () => {
-  it('captures no stack, and leaves those of other errors alone', () => {
+describe("the error for malformed bytes", () => {
+  it("captures no stack trace, and does not affect those of other errors", () => {
     assert.equal(new WireError('it is cut off').stack, 'WireError: it is cut off')
     assert.match(new Error('another').stack!, /protobuf\.test/)
   })

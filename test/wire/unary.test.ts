@@ -202,7 +202,7 @@ describe('unary writes', () => {
   })
 })
 
-describe('unary calls about leases', () => {
+describe("unary lease calls", () => {
   holdToContract({
     message: 'GrantLeaseRequest',
     arbitrary: inSession(commandOf(operations.grantLease)),
@@ -232,7 +232,7 @@ describe('unary calls about leases', () => {
     plain: asIs,
   })
 
-  it('carry ids of 64 bits as they are', () => {
+  it("carry 64-bit IDs unchanged", () => {
     for (const lease of [1n, 2n ** 53n + 1n, 2n ** 63n - 1n])
       assert.deepEqual(grantLeaseResponse.decode(grantLeaseResponse.encode({ lease })), { lease })
   })
@@ -313,7 +313,7 @@ describe('tokens', () => {
   })
 })
 
-describe('what a request asks for and this version does not do', () => {
+describe("request options that this version does not support", () => {
   const cases: [string, (bytes: Uint8Array) => unknown, object, RegExp][] = [
     ['GetRequest', getRequest.decode, { readContext: Buffer.from('x') }, /a read context/],
     ['GetRequest', getRequest.decode, { consistency: 7 }, /consistency level 7/],
@@ -323,7 +323,7 @@ describe('what a request asks for and this version does not do', () => {
     ['CompareAndSwapRequest', compareAndSwapRequest.decode, { newValue: Buffer.from('x') }, /no condition/],
   ]
   for (const [message, decode, plain, words] of cases) {
-    it(`${message} with ${JSON.stringify(plain)} is refused in words`, () => {
+    it(`${message} with ${JSON.stringify(plain)} is rejected with an explanation`, () => {
       const request = oracleOf(message).serialize(plain)
       assert.throws(
         () => decode(request),

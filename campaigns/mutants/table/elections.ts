@@ -4,7 +4,7 @@ import { model, tests, type Mutant } from '../mutant.ts'
 export const ELECTIONS: readonly Mutant[] = [
   {
     name: 'votes-counted-per-message',
-    mistake: 'A vote that the network repeats counts as another voter’s (§3.4: one vote a server)',
+    mistake: "A duplicated vote counts as a second voter (§3.4: one vote per server)",
     edits: [
       {
         file: 'src/raft/candidate.ts',
@@ -18,7 +18,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'stale-vote-reply-counted',
-    mistake: 'A vote of an older term counts in this one (Figure 3.1, rules for all servers)',
+    mistake: "A vote from an older term counts in the current one (Figure 3.1, rules for all servers)",
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -30,7 +30,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'even-majority-too-small',
-    mistake: 'Half of an even number of voters passes for a majority (§3.2)',
+    mistake: "Half of an even number of voters counts as a majority (§3.2)",
     edits: [
       {
         file: 'src/raft/voting/quorum.ts',
@@ -42,7 +42,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'vote-without-log-check',
-    mistake: 'A vote goes to whoever asks first, however short its log (§3.6.1)',
+    mistake: "The first candidate gets the vote, however short its log is (§3.6.1)",
     edits: [
       {
         file: 'src/raft/log.ts',
@@ -66,7 +66,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'pre-vote-against-live-leader',
-    mistake: 'A pre-vote is granted although a leader was heard of just now (§9.6)',
+    mistake: "A pre-vote is granted despite recent contact with a leader (§9.6)",
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -78,7 +78,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'vote-against-live-leader',
-    mistake: 'Who hears a live leader helps to unseat it, and enters the term of who tries (§4.2.3)',
+    mistake: "A node in contact with a live leader helps depose it and adopts the candidate’s term (§4.2.3)",
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -90,7 +90,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'no-check-quorum',
-    mistake: 'A leader that hears of no majority goes on leading (§6.2)',
+    mistake: "A leader that loses contact with a majority does not step down (§6.2)",
     edits: [
       {
         file: 'src/raft/leader.ts',
@@ -102,7 +102,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'vote-not-persisted',
-    mistake: 'votedFor is kept in memory only: after a crash there is a second vote in the term (Figure 3.1)',
+    mistake: "votedFor is not persisted, so a node can vote twice in a term after a crash (Figure 3.1)",
     edits: [
       {
         file: 'src/raft/state.ts',
@@ -114,7 +114,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'term-not-persisted',
-    mistake: 'A term that a message brought is kept in memory only (Figure 3.1)',
+    mistake: "A term learned from a message is not persisted (Figure 3.1)",
     edits: [
       {
         file: 'src/raft/state.ts',
@@ -126,7 +126,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'vote-sent-before-fsync',
-    mistake: 'The vote leaves before it is on disk (§3.8)',
+    mistake: "A vote is sent before it is on disk (§3.8)",
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -138,7 +138,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'vote-request-sent-before-fsync',
-    mistake: 'A candidate asks for votes before the one for itself is on disk (§3.8)',
+    mistake: "A candidate requests votes before its own vote is on disk (§3.8)",
     edits: [
       {
         file: 'src/raft/candidate.ts',
@@ -150,7 +150,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'own-vote-counted-before-fsync',
-    mistake: 'A candidate counts its own vote before it is on disk (§3.8): a lone server leads at once',
+    mistake: "A candidate counts its own vote before it is on disk, so a lone server becomes leader immediately (§3.8)",
     edits: [
       {
         file: 'src/raft/candidate.ts',
@@ -163,7 +163,7 @@ export const ELECTIONS: readonly Mutant[] = [
   {
     name: 'timer-reset-by-stale-leader',
     mistake:
-      'AppendEntries of an older term put the election off (Figure 3.1, followers; MIT’s students’ guide)',
+      "AppendEntries from an older term resets the election timer (Figure 3.1, followers; MIT’s students’ guide)",
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -179,7 +179,7 @@ export const ELECTIONS: readonly Mutant[] = [
   {
     name: 'timer-reset-by-refused-vote',
     mistake:
-      'A vote that is refused puts the election off: a hopeless candidate can keep a fit one waiting (§3.4)',
+      "Refusing a vote resets the election timer, so a hopeless candidate can block an eligible one (§3.4)",
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -191,7 +191,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'fixed-election-timeout',
-    mistake: 'All election time-outs are the same: votes are split again and again (§3.4)',
+    mistake: "All election timeouts are equal, so votes split repeatedly (§3.4)",
     edits: [
       {
         file: 'src/raft/state.ts',
@@ -203,7 +203,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'candidate-ignores-leader',
-    mistake: 'A candidate does not follow the leader that its term has got (§3.4)',
+    mistake: "A candidate does not follow the leader elected in its term (§3.4)",
     edits: [
       {
         file: 'src/raft/candidate.ts',
@@ -215,7 +215,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'higher-term-of-reply-ignored',
-    mistake: 'A reply of a higher term does not depose the leader (Figure 3.1, rules for all servers)',
+    mistake: "A reply with a higher term does not depose the leader (Figure 3.1, rules for all servers)",
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -230,7 +230,7 @@ export const ELECTIONS: readonly Mutant[] = [
   {
     name: 'old-pre-vote-not-answered',
     mistake:
-      'A pre-vote of a lower term gets no answer: who asks stays cut off for ever (§9.6; etcd issue 8501)',
+      "A pre-vote with a lower term gets no reply, so its sender stays isolated forever (§9.6; etcd issue 8501)",
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -242,7 +242,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'leader-remembered-in-campaign',
-    mistake: 'A follower that campaigns still names the leader that it gave up',
+    mistake: "A follower that starts campaigning still reports its former leader",
     edits: [
       {
         file: 'src/raft/follower.ts',
@@ -254,7 +254,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'old-pre-vote-grant-counted',
-    mistake: 'The grant of an earlier round, for another term, counts in this one (§9.6)',
+    mistake: "A grant from an earlier round, for another term, counts in the current one (§9.6)",
     edits: [
       {
         file: 'src/raft/candidate.ts',
@@ -267,7 +267,7 @@ export const ELECTIONS: readonly Mutant[] = [
   {
     name: 'asks-for-votes-once',
     mistake:
-      'Who still heard a leader when it was asked is not asked again: an election time-out is lost (§5.5)',
+      "A node that refused because it still had a leader is not asked again, which wastes an election timeout (§5.5)",
     edits: [
       {
         file: 'src/raft/candidate.ts',
@@ -279,7 +279,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'start-without-turns',
-    mistake: 'Servers that start together all stand for election at once, and split the vote',
+    mistake: "Servers that start together all campaign at the same time and split the vote",
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -291,7 +291,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'any-link-is-the-leaders',
-    mistake: 'A follower stands for election when the link to another follower breaks',
+    mistake: "A follower campaigns when its link to another follower breaks",
     edits: [
       {
         file: 'src/raft/follower.ts',
@@ -303,7 +303,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'all-campaign-at-once',
-    mistake: 'When the leader is lost all followers stand for election at once, and split the vote',
+    mistake: "When the leader is lost, all followers campaign at the same time and split the vote",
     edits: [
       {
         file: 'src/raft/follower.ts',
@@ -315,7 +315,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'lost-leader-still-heard',
-    mistake: 'Who lost the link to the leader campaigns early, but helps nobody else to unseat it',
+    mistake: "A node that lost its link to the leader campaigns early, but still refuses other candidates",
     edits: [
       {
         file: 'src/raft/follower.ts',
@@ -330,7 +330,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'next-election-while-votes-are-written',
-    mistake: 'Who is writing its vote to a slow disk helps to begin the next election: none ever ends',
+    mistake: "A node still writing its vote to a slow disk helps start the next election, so none ever completes",
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -342,7 +342,7 @@ export const ELECTIONS: readonly Mutant[] = [
   },
   {
     name: 'slow-disk-deposes-where-all-are-slow',
-    mistake: 'A leader gives up for its slow disk although the others’ are no better',
+    mistake: "A leader steps down because of its slow disk, although the other disks are no faster",
     edits: [
       {
         file: 'src/raft/disk-comparison.ts',
@@ -355,7 +355,7 @@ export const ELECTIONS: readonly Mutant[] = [
   {
     name: 'old-votes-elect-again',
     mistake:
-      'Votes of its term that come late count for a server that has been started again, and may have led in that term before',
+      "Late votes count for a restarted server that may already have been leader in that term",
     edits: [
       {
         file: 'src/raft/candidate.ts',

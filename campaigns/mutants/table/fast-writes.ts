@@ -5,7 +5,7 @@ export const FAST_WRITES: readonly Mutant[] = [
   {
     name: 'fast-quorum-too-small',
     mistake:
-      'A majority of nodes is enough for a fast write, although a new leader may hear only one of them',
+      "A simple majority suffices for a fast write, although a new leader may reach only one of those nodes",
     edits: [
       {
         file: 'src/nilext/recovery.ts',
@@ -17,7 +17,7 @@ export const FAST_WRITES: readonly Mutant[] = [
   },
   {
     name: 'recovery-threshold-too-high',
-    mistake: 'A new leader brings back only what all of its voters hold',
+    mistake: "A new leader recovers only the writes that all of its voters hold",
     edits: [
       {
         file: 'src/nilext/recovery.ts',
@@ -46,7 +46,7 @@ export const FAST_WRITES: readonly Mutant[] = [
   },
   {
     name: 'reads-before-the-recovery',
-    mistake: 'A new leader answers reads before it has brought back the fast writes of its predecessor',
+    mistake: "A new leader serves reads before recovering its predecessor’s fast writes",
     edits: [
       {
         file: 'src/raft/leader.ts',
@@ -59,7 +59,7 @@ export const FAST_WRITES: readonly Mutant[] = [
   {
     name: 'recovery-out-of-order',
     mistake:
-      'A new leader brings back the writes of a session in any order, so that a later one takes the place of an earlier one',
+      "A new leader recovers a session’s writes in arbitrary order, so a later one displaces an earlier one",
     edits: [
       {
         file: 'src/nilext/recovery.ts',
@@ -71,7 +71,7 @@ export const FAST_WRITES: readonly Mutant[] = [
   },
   {
     name: 'fast-write-of-an-ending-session',
-    mistake: 'A leader holds a write although an entry before it may end its session, and so refuse it',
+    mistake: "A leader holds a write although an earlier entry may end its session and cause it to be refused",
     edits: [
       {
         file: 'src/nilext/placed-writes.ts',

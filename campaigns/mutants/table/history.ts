@@ -8,7 +8,7 @@ export const COMPACTION: readonly Mutant[] = [
   {
     name: 'row-cleaned-with-changes-after-the-compaction',
     mistake:
-      'A row is cleaned as soon as it begins before the compaction, and the changes after it lose their order',
+      "A row is cleaned as soon as it starts before the compaction, which reorders its later changes",
     edits: [
       {
         file: 'src/kv/rows/row-directory.ts',
@@ -20,7 +20,7 @@ export const COMPACTION: readonly Mutant[] = [
   },
   {
     name: 'read-below-compaction-served',
-    mistake: 'A read before the compaction is served from packs that happen to be there still',
+    mistake: "A read below the compacted revision is served from packs that happen to remain",
     edits: [
       {
         file: 'src/kv/history/past.ts',
@@ -32,7 +32,7 @@ export const COMPACTION: readonly Mutant[] = [
   },
   {
     name: 'read-at-compaction-refused',
-    mistake: 'The revision of the compaction itself cannot be read: off by one',
+    mistake: "The compacted revision itself cannot be read (off by one)",
     edits: [
       {
         file: 'src/kv/history/past.ts',
@@ -45,7 +45,7 @@ export const COMPACTION: readonly Mutant[] = [
   {
     name: 'deletion-forgotten-too-early',
     mistake:
-      'A deletion goes as soon as nobody can read it, though rows still hold older changes of its key: after a start it is back',
+      "An unreadable deletion is dropped while rows still hold older changes to its key, so the key returns after a restart",
     edits: [
       {
         file: 'src/kv/rows/cleaning.ts',
@@ -57,7 +57,7 @@ export const COMPACTION: readonly Mutant[] = [
   },
   {
     name: 'present-forgotten-with-its-deletion',
-    mistake: 'A key that was created again is forgotten with the deletion before',
+    mistake: "A recreated key is dropped along with its earlier deletion",
     edits: [
       {
         file: 'src/kv/rows/cleaning.ts',
@@ -69,7 +69,7 @@ export const COMPACTION: readonly Mutant[] = [
   },
   {
     name: 'version-goes-on-over-a-deletion',
-    mistake: 'A key that is created again is another one where its deletion is still known',
+    mistake: "A recreated key differs on nodes that still remember its deletion",
     edits: [
       {
         file: 'src/kv/key-space.ts',
@@ -81,7 +81,7 @@ export const COMPACTION: readonly Mutant[] = [
   },
   {
     name: 'change-at-the-revision-undone',
-    mistake: 'A read at a revision shows what was before the change of that very revision: off by one',
+    mistake: "A read at a revision returns the state before that revision’s change (off by one)",
     edits: [
       {
         file: 'src/kv/index/replaced.ts',
@@ -93,7 +93,7 @@ export const COMPACTION: readonly Mutant[] = [
   },
   {
     name: 'compaction-forgotten-at-restart',
-    mistake: 'A node that comes back serves what was given up, as far as it still has it',
+    mistake: "A restarted node serves compacted history that it still has",
     edits: [
       {
         file: 'src/kv/state-machine.ts',
@@ -105,7 +105,7 @@ export const COMPACTION: readonly Mutant[] = [
   },
   {
     name: 'compaction-of-the-future',
-    mistake: 'A compaction takes any revision, and what is written later cannot be read at its own',
+    mistake: "A compaction accepts any revision, so later writes cannot be read at their own revisions",
     edits: [
       {
         file: 'src/kv/history/compaction.ts',
@@ -118,7 +118,7 @@ export const COMPACTION: readonly Mutant[] = [
   {
     name: 'judged-at-the-newest-revision',
     mistake:
-      'What is needed is judged at the newest revision and compaction, not at those of the checkpoint that a crash goes back to',
+      "Liveness is decided at the newest revision and compaction, not at those of the checkpoint that a crash reverts to",
     edits: [
       {
         file: 'src/kv/state-machine.ts',
@@ -141,7 +141,7 @@ export const COMPACTION: readonly Mutant[] = [
   {
     name: 'row-deleted-ahead-of-what-was-moved',
     mistake:
-      'A row is deleted in a batch before the one that makes the checkpoint count, which has what was moved out of it',
+      "A row is deleted before the checkpoint’s commit batch, which contains the changes moved out of it",
     edits: [
       {
         file: 'src/kv/state-machine.ts',
@@ -153,7 +153,7 @@ export const COMPACTION: readonly Mutant[] = [
   },
   {
     name: 'guards-dismissed-without-a-whole-round',
-    mistake: 'The deletions that guard against older changes go while rows still hold some',
+    mistake: "Deletions that shadow older changes are dropped while rows still hold such changes",
     edits: [
       {
         file: 'src/kv/rows/cleaning.ts',
@@ -165,7 +165,7 @@ export const COMPACTION: readonly Mutant[] = [
   },
   {
     name: 'later-place-taken-for-newer',
-    mistake: 'A start takes the last change of a key that it finds, and older ones were moved to the end',
+    mistake: "Startup uses the last change that it finds for a key, although older ones were moved to the end",
     edits: [
       {
         file: 'src/kv/rows/loading.ts',
@@ -178,7 +178,7 @@ export const COMPACTION: readonly Mutant[] = [
   {
     name: 'index-misses-a-change',
     mistake:
-      'A start does not note what the changes after the compaction replaced: older revisions show the present',
+      "Startup does not record what changes after the compaction replaced, so older revisions show current values",
     edits: [
       {
         file: 'src/kv/rows/loading.ts',
@@ -190,7 +190,7 @@ export const COMPACTION: readonly Mutant[] = [
   },
   {
     name: 'moved-change-not-followed',
-    mistake: 'The index does not learn where a change was moved to that only reads of the past need',
+    mistake: "The index is not updated when a change needed only for historical reads is moved",
     edits: [
       {
         file: 'src/kv/rows/cleaning.ts',

@@ -7,7 +7,7 @@ export const LEASES: readonly Mutant[] = [
   {
     name: 'long-lease-renewed-without-the-log',
     mistake:
-      'A leader acknowledges the renewal of a long lease without moving its stamp, so the next leader ends it early',
+      "A leader acknowledges a long lease’s renewal without updating its timestamp, so the next leader expires it early",
     edits: [
       {
         file: 'src/replica/lease-keeper.ts',
@@ -20,7 +20,7 @@ export const LEASES: readonly Mutant[] = [
   {
     name: 'long-lease-restarts-with-each-leader',
     mistake:
-      'A new leader gives a long lease its full time again, so it never expires if leaders change often',
+      "A new leader resets a long lease to its full TTL, so it never expires if leaders change often",
     edits: [
       {
         file: 'src/replica/lease-keeper.ts',
@@ -33,7 +33,7 @@ export const LEASES: readonly Mutant[] = [
   {
     name: 'later-lease-of-the-same-id-expires',
     mistake:
-      'An expiry ends a lease that was granted after the leader had decided, because it has the same id',
+      "An expiry ends a newer lease with the same id, granted after the leader’s decision",
     edits: [
       {
         file: 'src/kv/leases.ts',
@@ -45,7 +45,7 @@ export const LEASES: readonly Mutant[] = [
   },
   {
     name: 'key-back-in-its-lease',
-    mistake: 'After a restart, a key has the lease of an older change again',
+    mistake: "After a restart, a key reverts to the lease of an older change",
     edits: [
       {
         file: 'src/kv/rows/loading.ts',

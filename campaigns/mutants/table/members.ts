@@ -5,14 +5,14 @@ export const MEMBERS: readonly Mutant[] = [
   {
     name: 'members-changed-before-a-commit',
     mistake:
-      'A new leader changes the members before it has committed an entry of its term: two majorities need not overlap (§4.1)',
+      "A new leader changes membership before committing an entry in its term, so majorities may not overlap (§4.1)",
     edits: [{ file: 'src/raft/leader.ts', find: `  #changing = true\n`, replace: `  #changing = false\n` }],
     caughtBy: changingModel(3),
   },
   {
     name: 'configuration-counts-from-its-commit',
     mistake:
-      'A configuration is in force only when it is committed, not from the moment it is appended (§4.1)',
+      "A configuration takes effect when it is committed instead of when it is appended (§4.1)",
     edits: [
       {
         file: 'src/raft/state.ts',
@@ -26,7 +26,7 @@ export const MEMBERS: readonly Mutant[] = [
   },
   {
     name: 'learner-counted',
-    mistake: 'An entry on the disk of a learner counts for the commit (§4.2.1)',
+    mistake: "A learner’s copy of an entry counts toward committing it (§4.2.1)",
     edits: [
       {
         file: 'src/raft/voting/quorum.ts',
@@ -38,7 +38,7 @@ export const MEMBERS: readonly Mutant[] = [
   },
   {
     name: 'joint-quorum-counts-one-half',
-    mistake: 'While the configuration is joint, a majority of the new voters commits alone (§4.3)',
+    mistake: "In a joint configuration, a majority of the new voters alone can commit (§4.3)",
     edits: [
       {
         file: 'src/raft/voting/quorum.ts',
@@ -50,7 +50,7 @@ export const MEMBERS: readonly Mutant[] = [
   },
   {
     name: 'joint-election-counts-one-half',
-    mistake: 'While the configuration is joint, a majority of the new voters elects a leader alone (§4.3)',
+    mistake: "In a joint configuration, a majority of the new voters alone can elect a leader (§4.3)",
     edits: [
       {
         file: 'src/raft/voting/quorum.ts',
@@ -63,7 +63,7 @@ export const MEMBERS: readonly Mutant[] = [
   {
     name: 'removed-node-votes',
     mistake:
-      'A candidate that is removed counts its own vote, and can win against the other members (§4.2.2)',
+      "A removed candidate counts its own vote, and can win against the remaining members (§4.2.2)",
     edits: [
       {
         file: 'src/raft/voting/quorum.ts',
@@ -75,7 +75,7 @@ export const MEMBERS: readonly Mutant[] = [
   },
   {
     name: 'removed-leader-goes-on',
-    mistake: 'A leader that is removed does not step down when that is committed (§4.2.2)',
+    mistake: "A removed leader does not step down once its removal is committed (§4.2.2)",
     edits: [
       {
         file: 'src/raft/leader.ts',
@@ -88,7 +88,7 @@ export const MEMBERS: readonly Mutant[] = [
   {
     name: 'strangers-get-no-vote',
     mistake:
-      'A node refuses its vote to a member that it has not heard of yet: after a change, nobody can win (§4.1)',
+      "A node refuses to vote for a member that it does not know yet, so no one can win after a change (§4.1)",
     edits: [
       {
         file: 'src/raft/node.ts',
@@ -101,7 +101,7 @@ export const MEMBERS: readonly Mutant[] = [
   },
   {
     name: 'members-lost-when-the-log-is-cut',
-    mistake: 'The configuration goes with its entry when the log is cut, and the one before it is back',
+    mistake: "Trimming a configuration’s entry from the log restores the previous configuration",
     edits: [
       {
         file: 'src/raft/log.ts',
@@ -114,7 +114,7 @@ export const MEMBERS: readonly Mutant[] = [
   {
     name: 'snapshot-revives-old-member',
     mistake:
-      'An old snapshot brings its configuration back into force, although the log goes on with a newer one',
+      "An old snapshot reinstates its configuration, although the log continues with a newer one",
     edits: [
       {
         file: 'src/raft/log.ts',
@@ -126,7 +126,7 @@ export const MEMBERS: readonly Mutant[] = [
   },
   {
     name: 'new-disk-counted-as-the-old-one',
-    mistake: 'A member with a new disk is taken to have what the old disk had acknowledged',
+    mistake: "A member with a new disk is assumed to have what its old disk acknowledged",
     edits: [
       {
         file: 'src/raft/progress.ts',

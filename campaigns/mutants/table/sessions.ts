@@ -5,7 +5,7 @@ export const SESSIONS: readonly Mutant[] = [
   {
     name: 'nondeterministic-apply',
     mistake:
-      'Applying an entry looks at the clock of the node that applies it (§6.3: time goes through the log)',
+      "Applying an entry reads the local clock (§6.3: time goes through the log)",
     edits: [
       {
         file: 'src/kv/state-machine.ts',
@@ -17,7 +17,7 @@ export const SESSIONS: readonly Mutant[] = [
   },
   {
     name: 'apply-depends-on-cache',
-    mistake: 'What an entry does depends on what this node happens to hold in memory',
+    mistake: "An entry’s effect depends on what the node happens to have in memory",
     edits: [
       {
         file: 'src/kv/key-space.ts',
@@ -30,7 +30,7 @@ export const SESSIONS: readonly Mutant[] = [
   {
     name: 'retry-applied-again',
     mistake:
-      'The state machine does not know a repeated command: a retry after a change of leader is applied twice (§6.3)',
+      "The state machine does not detect duplicate commands, so a retry after a leader change is applied twice (§6.3)",
     edits: [
       {
         file: 'src/kv/sessions.ts',
@@ -42,7 +42,7 @@ export const SESSIONS: readonly Mutant[] = [
   },
   {
     name: 'only-last-answer-remembered',
-    mistake: 'A session remembers its newest answer only, but has many writes under way (§6.3)',
+    mistake: "A session remembers only its newest response, although it has many writes in flight (§6.3)",
     edits: [
       {
         file: 'src/kv/sessions.ts',
@@ -55,7 +55,7 @@ export const SESSIONS: readonly Mutant[] = [
   {
     name: 'failed-cas-not-remembered',
     mistake:
-      'The answer of a compare-and-swap that failed is not kept: its retry may succeed, after the client was told no',
+      "The response to a failed compare-and-swap is not kept, so a retry may succeed after the client saw it fail",
     edits: [
       {
         file: 'src/kv/commands.ts',
@@ -68,7 +68,7 @@ export const SESSIONS: readonly Mutant[] = [
   {
     name: 'acknowledged-sequence-applied-again',
     mistake:
-      'A late duplicate of a write whose answer was acknowledged, and so forgotten, is applied again (§6.3)',
+      "A late duplicate of a write whose response was acknowledged and discarded is applied again (§6.3)",
     edits: [
       {
         file: 'src/kv/sessions.ts',
@@ -80,7 +80,7 @@ export const SESSIONS: readonly Mutant[] = [
   },
   {
     name: 'session-table-lost-on-restart',
-    mistake: 'Sessions are not part of what survives a restart (§6.3)',
+    mistake: "Sessions do not survive a restart (§6.3)",
     edits: [
       {
         file: 'src/kv/state-machine.ts',
@@ -96,7 +96,7 @@ export const SESSIONS: readonly Mutant[] = [
   {
     name: 'evicted-session-treated-as-new',
     mistake:
-      'A session that is not known is made anew, and what its lost predecessor applied is applied again (§6.3)',
+      "An unknown session is recreated, so writes from its lost predecessor are applied again (§6.3)",
     edits: [
       {
         file: 'src/kv/sessions.ts',
@@ -114,7 +114,7 @@ export const SESSIONS: readonly Mutant[] = [
   {
     name: 'activity-dated-back',
     mistake:
-      'A session counts as idle from the time stamp before its last command on, which may be long past: it expires in use',
+      "A session’s idle time starts at the timestamp before its last command, which may be old, so it expires while in use",
     edits: [
       {
         file: 'src/kv/state-machine.ts',
@@ -137,7 +137,7 @@ export const SESSIONS: readonly Mutant[] = [
   {
     name: 'applied-index-ahead-of-data',
     mistake:
-      'A checkpoint names the index applied when it is written, but holds the data of when it was frozen',
+      "A checkpoint records the applied index at write time, but contains the data from when it was frozen",
     edits: [
       {
         file: 'src/kv/state-machine.ts',
@@ -159,7 +159,7 @@ export const SESSIONS: readonly Mutant[] = [
   },
   {
     name: 'checkpoint-not-atomic',
-    mistake: 'The applied index is not written in one batch with the data that it names',
+    mistake: "The applied index is not written in the same batch as its data",
     edits: [
       {
         file: 'src/storage/state/level-state-store.ts',
@@ -177,7 +177,7 @@ export const SESSIONS: readonly Mutant[] = [
   {
     name: 'change-lost-during-checkpoint',
     mistake:
-      'What is written while a checkpoint is on its way to the disk is in neither that one nor the next',
+      "Writes made while a checkpoint is being flushed end up in neither that checkpoint nor the next",
     edits: [
       {
         file: 'src/kv/rows/new-rows.ts',
@@ -189,7 +189,7 @@ export const SESSIONS: readonly Mutant[] = [
   },
   {
     name: 'cluster-time-goes-back',
-    mistake: 'Time in the log may go back: a new leader’s stamp is taken as it comes',
+    mistake: "Time in the log can go backward, because a new leader’s timestamp is accepted unchecked",
     edits: [
       {
         file: 'src/kv/state-machine.ts',

@@ -4,7 +4,7 @@ import { tests, type Mutant } from '../mutant.ts'
 export const SNAPSHOTS: readonly Mutant[] = [
   {
     name: 'snapshot-moves-commit-index-back',
-    mistake: 'An old snapshot is taken though more than it holds is committed here (Figure 5.3)',
+    mistake: "A stale snapshot is installed although the node has committed beyond it (Figure 5.3)",
     edits: [
       {
         file: 'src/raft/state.ts',
@@ -17,7 +17,7 @@ export const SNAPSHOTS: readonly Mutant[] = [
   {
     name: 'suffix-dropped-though-it-matches',
     mistake:
-      'A snapshot discards the whole log, with entries behind it that were acknowledged (Figure 5.3, step 6)',
+      "A snapshot discards the whole log, including acknowledged entries after it (Figure 5.3, step 6)",
     edits: [
       {
         file: 'src/raft/state.ts',
@@ -29,7 +29,7 @@ export const SNAPSHOTS: readonly Mutant[] = [
   },
   {
     name: 'suffix-kept-though-it-conflicts',
-    mistake: 'A log that is longer than the snapshot keeps its end, whatever it holds (Figure 5.3, step 7)',
+    mistake: "A log that extends past the snapshot keeps its tail, even if it conflicts (Figure 5.3, step 7)",
     edits: [
       {
         file: 'src/raft/log.ts',
@@ -58,7 +58,7 @@ export const SNAPSHOTS: readonly Mutant[] = [
   },
   {
     name: 'state-swapped-before-its-batch',
-    mistake: 'The state machine is replaced before the log batch that makes the snapshot count is on disk',
+    mistake: "The state machine is replaced before the log batch that commits the snapshot is on disk",
     edits: [
       {
         file: 'src/raft/state.ts',
@@ -75,7 +75,7 @@ export const SNAPSHOTS: readonly Mutant[] = [
   },
   {
     name: 'boundary-checksum-lost',
-    mistake: 'The entry before the log’s first is known by index and term only: the chain has no beginning',
+    mistake: "Only the index and term of the entry before the log’s start are kept, so the hash chain has no anchor",
     edits: [
       {
         file: 'src/storage/log/level-log-store.ts',
@@ -87,7 +87,7 @@ export const SNAPSHOTS: readonly Mutant[] = [
   },
   {
     name: 'cut-leaves-records-behind',
-    mistake: 'A piece of the log that is cut off ends behind records that were not looked for any more',
+    mistake: "A trimmed slice of the log ends past records that were never scanned",
     edits: [
       {
         file: 'src/storage/log/log-cutting.ts',
@@ -99,7 +99,7 @@ export const SNAPSHOTS: readonly Mutant[] = [
   },
   {
     name: 'cut-log-stays-on-disk',
-    mistake: 'What was cut off the log is left to LevelDB, which may keep it for gigabytes',
+    mistake: "Trimmed log entries are left to LevelDB, which may keep them for gigabytes of further writes",
     edits: [
       {
         file: 'src/storage/log/level-log-store.ts',
@@ -111,7 +111,7 @@ export const SNAPSHOTS: readonly Mutant[] = [
   },
   {
     name: 'snapshot-vouched-for-by-an-older-write',
-    mistake: 'A write that was on its way before the snapshot came makes what it brought durable',
+    mistake: "A write that was in flight before a snapshot arrived marks the snapshot’s contents as durable",
     edits: [
       {
         file: 'src/raft/state.ts',

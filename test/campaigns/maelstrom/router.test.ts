@@ -63,7 +63,7 @@ class Stage {
 }
 
 describe('the router', () => {
-  it('asks the leader, and passes its answer on', () => {
+  it("forwards to the leader and relays its response", () => {
     const stage = new Stage()
     stage.leads('n2')
     stage.ask({ ...WRITE, msg_id: 7 })
@@ -74,7 +74,7 @@ describe('the router', () => {
     assert.deepEqual(stage.answers, [DONE])
   })
 
-  it('ignores the answers of others', () => {
+  it("ignores responses from other nodes", () => {
     const stage = new Stage()
     stage.leads('n2')
     stage.ask()
@@ -82,7 +82,7 @@ describe('the router', () => {
     assert.deepEqual(stage.answers, [])
   })
 
-  it('keeps what comes without a leader for the next one', async () => {
+  it("queues requests until there is a leader", async () => {
     const stage = new Stage()
     stage.ask()
     await stage.clock.advance(50)
@@ -92,7 +92,7 @@ describe('the router', () => {
     assert.deepEqual(stage.answers, [])
   })
 
-  it('asks the next leader where the last one sent it back', () => {
+  it("retries on the next leader when the previous one rejects the request", () => {
     const stage = new Stage()
     stage.leads('n2')
     stage.ask()
@@ -105,7 +105,7 @@ describe('the router', () => {
     assert.deepEqual(stage.answers, [DONE])
   })
 
-  it('gives up with 11 where nobody takes it', async () => {
+  it("fails with error 11 when no node accepts the request", async () => {
     const stage = new Stage()
     stage.ask()
     for (let change = 0; change < 10; change++) {
@@ -120,7 +120,7 @@ describe('the router', () => {
     assert.equal(stage.answers[1]!.code, MaelstromError.TemporarilyUnavailable)
   })
 
-  it('does not repeat a write whose leader did not say that it was not executed', async () => {
+  it("does not retry a write unless the leader confirmed that it was not executed", async () => {
     const stage = new Stage()
     stage.leads('n2')
     stage.ask()
@@ -135,7 +135,7 @@ describe('the router', () => {
     assert.equal(stage.writes.length, 1)
   })
 
-  it('sends back what others ask of it while it does not lead', () => {
+  it("rejects forwarded requests while it is not the leader", () => {
     const stage = new Stage()
     stage.router.serve({ type: 'forward', request: WRITE }, (answer) => void stage.answers.push(answer))
     stage.writes[0]!.request!.fail({ ...SENT_BACK, code: 'NOT_LEADER' })

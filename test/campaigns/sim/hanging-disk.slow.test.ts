@@ -9,7 +9,7 @@ const MiB = 1024 * 1024
 const EMPTY_DISK: DiskImage = { databases: new Map(), files: new Map(), slotFiles: new Map() }
 
 describe('a leader whose disk hangs', () => {
-  it('is succeeded by another within some election time-outs, and clients are served', () =>
+  it("is replaced within a few election timeouts, and clients are served", () =>
     outsidePromises(() => {
       for (const seed of [2]) {
         const calm = Calm.underLoad(seed, 3)
@@ -33,7 +33,7 @@ describe('a leader whose disk hangs', () => {
 })
 
 describe('a leader that is low on disk space', () => {
-  it('refuses writes for certain, and takes them again when there is space', () =>
+  it("refuses writes with a definite error, and accepts them again once there is space", () =>
     outsidePromises(() => {
       const calm = Calm.underLoad(4, 3)
       const { world } = calm
@@ -72,8 +72,8 @@ describe('a leader that is low on disk space', () => {
     }))
 })
 
-describe('a node whose disk goes back to how it was', () => {
-  it('takes no part where a peer runs that knows better, and nothing that was acknowledged is lost', () =>
+describe("a node whose disk is rolled back", () => {
+  it("does not participate if a running peer knows of its newer state, and no acknowledged write is lost", () =>
     outsidePromises(() => {
       for (const seed of [4, 6, 16, 36]) {
         const calm = Calm.underLoad(seed, 3)
@@ -103,7 +103,7 @@ describe('a node whose disk goes back to how it was', () => {
 })
 
 describe('two of three nodes that lose their disks', () => {
-  it('found no cluster without the data that the third one has', () =>
+  it("do not form a new cluster without the third node's data", () =>
     outsidePromises(() => {
       for (const thirdRuns of [true, false]) {
         const calm = new Calm(1, 3)

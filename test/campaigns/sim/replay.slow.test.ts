@@ -10,7 +10,7 @@ const SEEDS = [1, 2]
 const SHORT = { ...DEFAULT_PLAN, rate: 14, troubleMs: 12_000 }
 
 describe('a replay', () => {
-  it('is the same run, in a fresh process too', async () => {
+  it("reproduces the run, even in a new process", async () => {
     const elsewhere = new Map<number, RunResult>()
     const waiting = [...SEEDS]
     const next = () => (waiting.length > 0 ? { ...SHORT, seed: waiting.shift()! } : undefined)
@@ -25,7 +25,7 @@ describe('a replay', () => {
     assert.equal(hashes.size, SEEDS.length)
   })
 
-  it('tells in the words of the paper what happens, and changes nothing by telling', async () => {
+  it("traces events in the Raft paper's terms, without affecting the run", async () => {
     const lines: TraceLine[] = []
     const plan = planOf(2, { ...SHORT, nodes: [3], troubleMs: 3000 })
     const told = await run(plan, (line) => lines.push(line))

@@ -39,7 +39,7 @@ describe(`${SEEDS} seeds with all faults enabled`, () => {
     })
   })
 
-  it('break no rule', () => {
+  it("violate no rule", () => {
     const broken = results.filter(({ breach }) => breach !== undefined)
     const report = broken.map(
       ({ seed, breach }) =>
@@ -49,7 +49,7 @@ describe(`${SEEDS} seeds with all faults enabled`, () => {
     assert.equal(totals.histories, SEEDS)
   })
 
-  it('last 30 simulated seconds and 200 answered operations each', () => {
+  it("each cover 30 simulated seconds and 200 completed operations", () => {
     for (const { seed, simulatedMs, outcomes } of results) {
       assert.ok(simulatedMs >= 30_000, `seed ${seed}`)
       assert.ok((outcomes['ok'] ?? 0) >= 200, `seed ${seed}`)
@@ -60,17 +60,17 @@ describe(`${SEEDS} seeds with all faults enabled`, () => {
     for (const { seed, faults } of results) assert.ok(Object.keys(faults).length >= 3, `seed ${seed}`)
   })
 
-  it('see a change of leader, nine in ten', () => {
+  it("include a leader change in nine out of ten runs", () => {
     assert.ok(totals.leaderChanges >= 0.9 * SEEDS, `${totals.leaderChanges}`)
   })
 
-  it('come upon every kind of fault, every size of cluster and every change of role', () => {
+  it("cover every kind of fault, cluster size and role transition", () => {
     assert.deepEqual([...totals.faults.keys()].sort(), [...ALL_FAULTS].sort())
     assert.deepEqual([...totals.nodes.keys()].sort(), ['1', '3', '5', '7'])
     for (const transition of TRANSITIONS) assert.ok(totals.transitions.has(transition), transition)
   })
 
-  it('clean the states on disk', () => {
+  it("clean up the on-disk state", () => {
     const least = {
       'rows deleted': 0.9,
       'changes moved': 0.6,
@@ -83,14 +83,14 @@ describe(`${SEEDS} seeds with all faults enabled`, () => {
     }
   })
 
-  it('watch, from now on and from the past, until a compaction overtakes the watch', () => {
+  it("watch from current and past revisions, until a compaction overtakes the watch", () => {
     const { watches } = totals
     assert.ok(watches.get('changes delivered')! >= 100 * SEEDS)
     for (const what of ['begun now', 'begun in the past', 'compacted'])
       assert.ok(watches.get(what)! >= SEEDS, what)
   })
 
-  it('read at every kind of node, and forward in every way', () => {
+  it("read from every kind of node, and cover every forwarding path", () => {
     for (const what of [
       'etcd calls',
       'unary calls',
@@ -105,7 +105,7 @@ describe(`${SEEDS} seeds with all faults enabled`, () => {
     assert.ok(totals.fastWrites.get('awaited by a read')! >= 10)
   })
 
-  it('see operations end in every way', () => {
+  it("cover every operation outcome", () => {
     for (const outcome of [
       'ok',
       'failed UNAVAILABLE',

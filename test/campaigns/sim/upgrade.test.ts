@@ -7,7 +7,7 @@ import { peerAddress } from '../../../campaigns/sim/engine/addresses.ts'
 
 describe('a rolling upgrade', () => {
   // The simulator fails if a node of the older release is to apply an entry of the newer one.
-  it('raises the feature level when the last node knows it, and only then the members change', () =>
+  it("raises the feature level once every node supports it, and only then changes membership", () =>
     outsidePromises(() => {
       const calm = new Calm(1, 3, ['n2', 'n3'])
       const { world } = calm
@@ -36,7 +36,7 @@ describe('a rolling upgrade', () => {
       calm.pass(1000)
     }))
 
-  it('ends: an idle cluster writes one entry for the level', () =>
+  it("terminates: an idle cluster writes one entry for the feature level", () =>
     outsidePromises(() => {
       const calm = new Calm(1, 3)
       calm.pass(1500)

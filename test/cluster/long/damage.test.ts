@@ -58,7 +58,7 @@ async function follower(cluster: TestCluster): Promise<TestNode> {
 }
 
 describe('a node with damaged data', () => {
-  it('does not vote, acknowledge or serve where its log is damaged, and its cluster goes on', async () => {
+  it("does not vote, acknowledge or serve if its log is damaged, and the cluster continues", async () => {
     await using cluster = await TestCluster.start()
     await fill(cluster, 50, 2000)
     const node = await follower(cluster)
@@ -82,7 +82,7 @@ describe('a node with damaged data', () => {
     assert.ok(readdirSync(`${node.dataDir}.damaged-1`).includes('identity'))
   })
 
-  it('stops where scrubbing or a majority finds its state damaged, and comes back with that of another node', async () => {
+  it("stops if scrubbing or a majority finds its state corrupt, and recovers with another node's state", async () => {
     const flags = {
       '--checkpoint-interval-ms': '100',
       // Less than what is filled in, so that the log is cut; more than what comes later, so that nobody is brought a

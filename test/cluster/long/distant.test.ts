@@ -4,7 +4,7 @@ import { startDistantCluster } from '../../../bench/distant-cluster.ts'
 import { BalsaClient } from '../../../src/index.ts'
 
 /** Catches nodes that tell clients a way around the relays, to where they really listen. */
-it('a distant cluster is as far from its clients as was asked for', async () => {
+it("a distant cluster has the requested latency to its clients", async () => {
   await using cluster = await startDistantCluster(2, { delayMs: 30, basePort: 25_001, flags: [] })
   await using client = new BalsaClient({ endpoints: [...cluster.endpoints] })
   const { nodes } = await client.status()

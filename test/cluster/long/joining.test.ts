@@ -10,7 +10,7 @@ async function told(client: BalsaClient): Promise<string> {
   return members.map(({ id, voter }) => (voter ? id : `(${id})`)).join(' ')
 }
 
-describe('members that change', () => {
+describe("membership changes", () => {
   it('a node joins with one command, gets all data, and votes', async () => {
     await using cluster = await TestCluster.start()
     const client = cluster.client()
@@ -32,7 +32,7 @@ describe('members that change', () => {
     await cluster.converged()
   })
 
-  it('a node that lost its disk takes its old place', async () => {
+  it("a node that lost its disk rejoins in its old place", async () => {
     await using cluster = await TestCluster.start()
     const client = cluster.client()
     await client.put('a', '1')

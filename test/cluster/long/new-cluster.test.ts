@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import { balsa } from '../../cli/support/balsa.ts'
 import { TestCluster } from '../../support/cluster.ts'
 
-describe('a cluster that has lost its majority for ever', () => {
-  it('lives on as a new one, made of the last directory; others join it, and old members are refused', async () => {
+describe("a cluster that has permanently lost its majority", () => {
+  it("continues as a new cluster from the last directory, which new nodes can join but old members cannot", async () => {
     await using cluster = await TestCluster.start()
     const [returning, , survivor] = cluster.nodes
     await cluster.client().put('a', '1')

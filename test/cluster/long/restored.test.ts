@@ -73,7 +73,7 @@ class Program {
 }
 
 describe('a program that watches, mirrors and writes', { timeout: 180_000 }, () => {
-  it('lives through a restore of its cluster, and through a new cluster that is forced', async () => {
+  it("survives a restore of its cluster, and a forced new cluster", async () => {
     const directory = temporaryFolder()
     await using cluster = await TestCluster.start()
     const { nodes } = cluster
@@ -139,7 +139,7 @@ describe('a program that watches, mirrors and writes', { timeout: 180_000 }, () 
     })
   })
 
-  it('is told at once if an unrelated cluster has the addresses now', async () => {
+  it("gets an error immediately if an unrelated cluster takes over the addresses", async () => {
     const directory = temporaryFolder()
     await using cluster = await TestCluster.start()
     const client = cluster.client({ timeoutMs: 60_000 })

@@ -7,7 +7,7 @@ import { Watching } from '../../etcd/support/watching.ts'
 import { startLiveNode } from '../../support/live-cluster.ts'
 
 describe('a node with little memory', () => {
-  it('refuses a flood of watches through both APIs, and still takes those of others', async () => {
+  it("refuses a flood of watches through both APIs, and still accepts other clients' watches", async () => {
     await using one = await startLiveNode({ memory: '256MiB' })
     const longKey = 'k'.repeat(60_000)
     using flood = new Watching(one.clientAddress)
@@ -24,7 +24,7 @@ describe('a node with little memory', () => {
     assert.deepEqual(await other.events(1), [`+a@${revision}`])
   })
 
-  it('sends a large JSON list in slices, by HTTP/1.1 and by HTTP/2', async (t) => {
+  it("sends a large JSON list in slices, over HTTP/1.1 and HTTP/2", async (t) => {
     await using one = await startLiveNode({ memory: '256MiB' })
     await using client = new BalsaClient({ endpoints: [one.clientAddress] })
     const values = ['a', 'b', 'c', 'd', 'e'].map((letter) => letter.repeat(400_001))

@@ -40,8 +40,8 @@ class Dialed {
   }
 }
 
-describe('the client of an HTTP/2 connection', () => {
-  it('says nothing more on a stream that both sides have ended', async () => {
+describe("an HTTP/2 client connection", () => {
+  it("sends nothing more on a stream that both sides have ended", async () => {
     const client = new Dialed()
     client.connection.attach(client.socket)
     const listener = { ...DEAF, ended: () => stream.reset(ErrorCode.Cancel) }
@@ -52,7 +52,7 @@ describe('the client of an HTTP/2 connection', () => {
     assert.deepEqual(client.sent, ['Headers 1'])
   })
 
-  it('never mentions a stream that it gave up before it stood', async () => {
+  it("sends nothing for a stream that was aborted before it opened", async () => {
     const client = new Dialed()
     const first = client.request()
     client.request()
@@ -62,7 +62,7 @@ describe('the client of an HTTP/2 connection', () => {
     assert.deepEqual(client.sent, ['Headers 3'])
   })
 
-  it('begins streams in their order, also where some had to wait for the socket', async () => {
+  it("opens streams in order, even if some had to wait for the socket", async () => {
     const client = new Dialed()
     client.connection.attach(client.socket)
     client.greet([Setting.InitialWindowSize, 2 ** 30])
@@ -83,7 +83,7 @@ describe('the client of an HTTP/2 connection', () => {
     assert.deepEqual(begun, [1, 3, 5])
   })
 
-  it('can end a stream whose window has become less than nothing', async () => {
+  it("can end a stream whose window is negative", async () => {
     const client = new Dialed()
     client.connection.attach(client.socket)
     client.greet()
@@ -104,7 +104,7 @@ describe('the client of an HTTP/2 connection', () => {
     )
   })
 
-  it('opens no more streams at a time than the server allows', async () => {
+  it("opens no more concurrent streams than the server allows", async () => {
     const client = new Dialed()
     client.connection.attach(client.socket)
     client.greet([Setting.MaxConcurrentStreams, 2])
@@ -120,7 +120,7 @@ describe('the client of an HTTP/2 connection', () => {
     assert.deepEqual(client.sent, ['Headers 1', 'Headers 3', 'Headers 5', 'Headers 9'])
   })
 
-  it('opens a hundred streams before the server has said how many it allows, and any number if it does not', async () => {
+  it("opens 100 streams before the server announces its limit, and any number if it sets none", async () => {
     const client = new Dialed()
     client.connection.attach(client.socket)
     for (let i = 0; i < 300; i++) client.request()
@@ -145,7 +145,7 @@ describe('the client of an HTTP/2 connection', () => {
     assert.deepEqual(Buffer.concat(client.frames.map(({ payload }) => payload)), block)
   })
 
-  it('takes no more requests once it has no numbers for them, and closes after the last answer', async () => {
+  it("accepts no more requests once stream IDs run out, and closes after the last response", async () => {
     const client = new Dialed({ limits: { ...CONNECTION_LIMITS, lastStream: 3 } })
     client.connection.attach(client.socket)
     client.greet()

@@ -98,7 +98,7 @@ function askByOurs(
   })
 }
 
-describe('HTTP/2 with Node’s own', () => {
+describe("interoperability with Node's HTTP/2", () => {
   after(() => {
     for (const close of closing.reverse()) close()
   })
@@ -108,7 +108,7 @@ describe('HTTP/2 with Node’s own', () => {
     ['a small table', 200],
     ['no table', 0],
   ] as const) {
-    it(`understands its client with ${name}`, async () => {
+    it(`works with Node's client with ${name}`, async () => {
       const port = await listen(createServer(accept))
       const session = connectHttp2(`http://127.0.0.1:${port}`, { maxDeflateDynamicTableSize: table })
       closing.push(() => session.destroy())
@@ -117,7 +117,7 @@ describe('HTTP/2 with Node’s own', () => {
     })
   }
 
-  it('tells its client that there is no table, whenever the client allows a smaller one', async () => {
+  it("signals an empty table to Node's client whenever the client lowers the table size", async () => {
     const port = await listen(createServer(accept))
     const session = connectHttp2(`http://127.0.0.1:${port}`, { settings: { headerTableSize: 0 } })
     closing.push(() => session.destroy())
@@ -128,7 +128,7 @@ describe('HTTP/2 with Node’s own', () => {
     }
   })
 
-  it('tells its server the same', async () => {
+  it("signals the same to Node's server", async () => {
     const server = createHttp2Server({ settings: { headerTableSize: 0 } })
     server.on('stream', (stream: ServerHttp2Stream) =>
       stream.respond({ ':status': 200 }, { endStream: true }),
@@ -142,7 +142,7 @@ describe('HTTP/2 with Node’s own', () => {
     }
   })
 
-  it('understands its server', async () => {
+  it("works with Node's server", async () => {
     const server = createHttp2Server().on('stream', (stream: ServerHttp2Stream, headers) => {
       const odd = Object.fromEntries(Object.entries(headers).filter(([name]) => /^[xy]-/.test(name)))
       stream.respond({ ':status': 200, ...odd }, { waitForTrailers: true })
@@ -168,7 +168,7 @@ describe('HTTP/2 with Node’s own', () => {
     await Promise.all(Array.from({ length: 20 }, (_, i) => one(i, i * 20_000)))
   })
 
-  it('is the same over TLS, on both sides', async () => {
+  it("works over TLS, as client and as server", async () => {
     const port = await listen(createTlsServer({ key: key!, cert: cert!, ALPNProtocols: ['h2'] }, accept))
     const session = connectHttp2(`https://localhost:${port}`, { ca: cert! })
     closing.push(() => session.destroy())

@@ -9,7 +9,7 @@ import { temporaryFolder } from '../../support/temporary-folder.ts'
 import { Authority, writeFiles } from '../../support/tls/authority.ts'
 import { until } from '../../support/until.ts'
 
-describe('the certificates of a port', () => {
+describe("a port's certificates", () => {
   const logged: string[] = []
   const log = (...given: unknown[]): void => void logged.push(String(given.at(-1)))
   const logger = { info: log, warn: log }
@@ -41,7 +41,7 @@ describe('the certificates of a port', () => {
     return new X509Certificate(options.cert as string).subject
   }
 
-  it('are read again once all files have changed', async () => {
+  it("are reloaded once all files have changed", async () => {
     const { credentials, files } = await load('old')
     let renewals = 0
     credentials.renewed = () => renewals++
@@ -60,7 +60,7 @@ describe('the certificates of a port', () => {
     assert.deepEqual(logged, ['loaded the new certificate in --tls-cert'])
   })
 
-  it('stay in use while the new files are wrong', async () => {
+  it("stay in use while the new files are invalid", async () => {
     const { credentials, files } = await load('good')
     const { cert, key } = await authority.issue('better')
     await writeFile(files.cert, 'nonsense')
@@ -75,7 +75,7 @@ describe('the certificates of a port', () => {
     assert.equal(nameIn(credentials), 'CN=better')
   })
 
-  it('are warned of two weeks before they expire, once a day', async () => {
+  it("trigger a daily warning from two weeks before they expire", async () => {
     const { credentials } = await load('soon', 13.5)
     assert.match(credentials.warning!, /^the certificate in --tls-cert expires on .*, in 13 days: renew it$/)
     assert.match((await load('late', -2)).credentials.warning!, /expired on/)
@@ -100,7 +100,7 @@ describe('the certificates of a port', () => {
     }
   })
 
-  it('are read right however their files were joined and saved', async () => {
+  it("are parsed correctly however their files were concatenated and saved", async () => {
     const other = (await Authority.create()).ca
     const [first, second] = [authority.ca, other].map((ca) => new X509Certificate(ca).fingerprint256)
     const joined: (string | Buffer)[] = [
@@ -125,7 +125,7 @@ describe('the certificates of a port', () => {
     assert.equal(logged.at(-1), 'the new files for --tls-cert are invalid; keeping the old ones')
   })
 
-  it('are refused at the start if something is wrong with them', async () => {
+  it("are rejected at startup if invalid", async () => {
     const [one, other] = [await authority.issue('one'), await authority.issue('other')]
     const wrong: [string, Partial<Record<'cert' | 'key' | 'ca', string>>, RegExp][] = [
       ['a', { key: other.key }, /^--tls-key .*a-key\.pem does not match the certificate in --tls-cert/],

@@ -22,7 +22,7 @@ function greet(stream: IncomingStream): void {
   stream.send(Buffer.from(`${stream.peerName}`))
 }
 
-describe('a list of revoked certificates', () => {
+describe("a certificate revocation list", () => {
   const logged: string[] = []
   const log = (...given: unknown[]): void => void logged.push(String(given.at(-1)))
   const clock = new ManualClock()
@@ -82,7 +82,7 @@ describe('a list of revoked certificates', () => {
     }
   }
 
-  it('keeps out clients that are in it, and closes their connections when a new one comes', async () => {
+  it("rejects listed clients, and closes their connections when a new list is loaded", async () => {
     const { credentials, crl } = await load('server', await authority.list([bob]))
     const address = await serve(credentials)
     assert.match(await answerTo(address, bob), /rejected: it was revoked \(CERT_REVOKED\)$/)
@@ -98,7 +98,7 @@ describe('a list of revoked certificates', () => {
     assert.ok(logged.includes('closed a connection: its certificate was revoked'))
   })
 
-  it('keeps a node from dialling a server that is in it, and closes such connections, too', async () => {
+  it("keeps a node from dialing a listed server, and closes existing connections to it", async () => {
     const plain = await load('dialled', await authority.list([]), bob)
     const address = await serve(plain.credentials)
     const { credentials, crl } = await load('dialling', await authority.list([]), ann)
@@ -114,7 +114,7 @@ describe('a list of revoked certificates', () => {
     )
   })
 
-  it('refuses everybody once it has expired, says so, and warns before', async () => {
+  it("rejects everyone with a reason once it has expired, and warns beforehand", async () => {
     const { credentials } = await load('late', await authority.list([], -0.01))
     assert.match(
       await answerTo(await serve(credentials), ann),
@@ -127,7 +127,7 @@ describe('a list of revoked certificates', () => {
     assert.match(soon.credentials.warning!, /^the revocation list in --tls-crl, .* expires on .*, in 0 days: renew it$/)
   })
 
-  it('is needed of each authority that is trusted', async () => {
+  it("is required for each trusted CA", async () => {
     const other = await Authority.create()
     const both = authority.ca + other.ca
     const [own, foreign] = [await authority.list([bob]), await other.list([])]
@@ -146,7 +146,7 @@ describe('a list of revoked certificates', () => {
     )
   })
 
-  it('is read as OpenSSL reads it', async () => {
+  it("is interpreted as OpenSSL interprets it", async () => {
     const pairs = await Promise.all(Array.from({ length: 8 }, (_, i) => authority.issue(`c${i}`)))
     const [revoked, good] = [pairs.slice(0, 6), pairs.slice(6)]
     const [list] = RevocationList.allIn(await authority.list(revoked, 10))

@@ -17,7 +17,7 @@ function scratchWith(options: Partial<ScratchOptions> = {}): Scratch {
 
 describe('the external sort', () => {
   for (const count of [0, 1, 7, 200]) {
-    it(`sorts ${count} entries, in runs of 7 that are merged by threes`, async () => {
+    it(`sorts ${count} entries in runs of 7, merged three at a time`, async () => {
       await using scratch = scratchWith()
       const sort = new ExternalSort(scratch, { runEntries: 7, runBytes: Infinity, fanIn: 3 })
       const entries = Array.from({ length: count }, (_, i): Entry => [
@@ -33,7 +33,7 @@ describe('the external sort', () => {
 })
 
 describe('temporary files', () => {
-  it('have no name that a crash could leave behind, and none is opened after the end', async () => {
+  it("have no name that a crash could leave behind, and cannot be opened after closing", async () => {
     const directory = temporaryFolder()
     const scratch = scratchWith({ directory })
     await scratch.file().append(Buffer.of(1))
@@ -42,12 +42,12 @@ describe('temporary files', () => {
     await assert.rejects(scratch.file().append(Buffer.of(1)), DiskError)
   })
 
-  it('leave the reserve alone', async () => {
+  it("do not use the reserved space", async () => {
     await using scratch = scratchWith({ reserveBytes: Infinity })
     await assert.rejects(scratch.file().append(Buffer.of(1)), DiskFullError)
   })
 
-  it('stop the work when it is cancelled', async () => {
+  it("stop the work when it is canceled", async () => {
     await using scratch = scratchWith({ signal: AbortSignal.abort(new Error('gone')) })
     await assert.rejects(scratch.file().append(Buffer.of(1)), /gone/)
   })
