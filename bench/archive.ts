@@ -8,11 +8,14 @@ import { type BackupOptions, balsa, inBatches } from './backup.ts'
 import { type LocalNode, startLocalCluster } from './local-cluster.ts'
 import { usageOf } from './processes.ts'
 
-/** The steady load: so many small puts ten times a second, for so many seconds. */
+/** The steady load: `BURST` small puts every 100 ms, for `SECONDS` seconds. */
 const BURST = 200
 const SECONDS = 10
 
-/** Fills a cluster, archives it to a folder, changes a tenth of the keys, and times each way back. Values compress to about half. */
+/**
+ * Fills a cluster, archives it to a directory, changes a tenth of the keys, and times each command that reads the
+ * archive. Values compress to about half their size.
+ */
 export async function measureArchive(
   { nodes, keys, valueBytes }: BackupOptions,
   say: (text: string) => void,
@@ -35,7 +38,7 @@ export async function measureArchive(
       }
       await inBatches(keys, put)
       say(`loaded ${keys} keys`)
-      await underSteadyLoad(client, cluster.nodes) // warms up
+      await underSteadyLoad(client, cluster.nodes) // warm-up
       keep('steady load without the archive', await underSteadyLoad(client, cluster.nodes))
       const began = performance.now()
       await balsa(['archive', 'start', place, '--endpoints', cluster.endpoints.join(',')])
@@ -65,7 +68,7 @@ export async function measureArchive(
   }
 }
 
-/** Measures the leader's processor time and the archive's longest lag. */
+/** Measures the leader's CPU time and the archive's maximum lag. */
 async function underSteadyLoad(client: BalsaClient, nodes: readonly LocalNode[]): Promise<string> {
   const { leader } = await client.status()
   const { pid } = nodes.find(({ id }) => id === leader)!
@@ -82,7 +85,7 @@ async function underSteadyLoad(client: BalsaClient, nodes: readonly LocalNode[])
   return `${percent.toFixed(1)}% of a core, maximum lag ${lagMs} ms`
 }
 
-/** Waits until the archive has a base and the newest revision. */
+/** Waits until the archive has a base and has reached the latest revision. */
 async function archived(client: BalsaClient): Promise<void> {
   for (; ; await sleep(100)) {
     const leader = (await client.status()).nodes.find(({ role }) => role === 'leader')

@@ -13,29 +13,29 @@ export interface AvailabilityOptions {
   readonly keysDistribution: KeyDistribution
   readonly valueBytes: readonly number[]
   readonly inFlight: readonly number[]
-  /** Of each of the three phases: before the kill, without the node, and with the node back. */
+  /** The duration of each of the three phases: before the kill, with the node down, and after its restart. */
   readonly seconds: number
 }
 
 /** One second of the closed loop. */
 export interface Second {
-  /** From 1. */
+  /** Starts at 1. */
   readonly second: number
   readonly acknowledged: number
   readonly errors: number
-  /** What happened in it: `leader killed`, `node started again`. */
+  /** The event during this second, if any: `leader killed` or `node started again`. */
   readonly event?: string
 }
 
-/** Throughput over time, and how long there was no acknowledgement at all. */
+/** Throughput over time, and the longest gap between acknowledgments. */
 export interface Availability {
   readonly inFlight: number
   readonly seconds: readonly Second[]
-  /** Of a put every ten milliseconds through the same client, in milliseconds. */
+  /** The downtime in milliseconds, measured with a put every 10 ms through the same client. */
   readonly withoutServiceMs: number
 }
 
-/** Counts by the second since it began. */
+/** Per-second counts of acknowledgments and errors. */
 export class Timeline {
   readonly #acknowledged: number[]
   readonly #errors: number[]
@@ -46,19 +46,19 @@ export class Timeline {
     this.#errors = new Array<number>(seconds).fill(0)
   }
 
-  /** @param ms since the begin; what is later than the last second is not counted */
+  /** @param ms the time since the start; anything after the last second is ignored */
   count(ms: number, acknowledged: boolean): void {
     const second = Math.floor(ms / 1000)
     const counts = acknowledged ? this.#acknowledged : this.#errors
     if (second < counts.length) counts[second]!++
   }
 
-  /** @param ms since the begin */
+  /** @param ms the time since the start */
   note(ms: number, event: string): void {
     this.#events.set(Math.floor(ms / 1000), event)
   }
 
-  /** One row for each second. */
+  /** Returns one row per second. */
   rows(): Second[] {
     return this.#acknowledged.map((acknowledged, i) => {
       const event = this.#events.get(i)
@@ -73,8 +73,8 @@ export class Timeline {
 }
 
 /**
- * A closed loop of puts through one client of the library while the leader is killed with kill -9, and comes back; and
- * beside it a put every ten milliseconds, for the gap.
+ * Runs a closed loop of puts through one client while the leader is killed with kill -9 and restarted. A concurrent
+ * put every 10 ms measures the downtime.
  */
 export async function measureAvailability(
   options: AvailabilityOptions,

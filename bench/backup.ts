@@ -10,10 +10,10 @@ import { startLocalCluster } from './local-cluster.ts'
 
 const CLI = fileURLToPath(new URL('../dist/cli/main.js', import.meta.url))
 
-/** How many nodes the restored cluster has: not as many as the one that was backed up. */
+/** The size of the restored cluster, deliberately different from that of the original. */
 const RESTORED_NODES = 5
 
-/** How many keys go into one request, and how many requests are under way, while the store is filled and compared. */
+/** Keys per request and concurrent requests while the store is filled and compared. */
 const BATCH = 1000
 const IN_FLIGHT = 8
 
@@ -26,8 +26,8 @@ export interface BackupOptions {
 }
 
 /**
- * Fills a cluster, backs it up while puts go on, verifies the file, restores it into a cluster of another size,
- * starts that and compares every key. Throws where one differs.
+ * Fills a cluster, backs it up under a load of puts, verifies the file, restores it into a cluster of a different
+ * size, starts that cluster, and compares every key. Throws if any differs.
  */
 export async function measureBackup(
   options: BackupOptions,
@@ -79,7 +79,7 @@ export async function measureBackup(
   }
 }
 
-/** Works through `key/0` and the following keys, several batches at a time. */
+/** Processes the keys `key/0`, `key/1`, and so on, several batches at a time. */
 export async function inBatches(count: number, work: (keys: string[]) => Promise<void>): Promise<void> {
   let next = 0
   const caller = async (): Promise<void> => {
@@ -92,7 +92,7 @@ export async function inBatches(count: number, work: (keys: string[]) => Promise
   await Promise.all(Array.from({ length: IN_FLIGHT }, caller))
 }
 
-/** Different for each key, and known without being kept. */
+/** Derives a unique value from the key, so that it can be verified without being stored. */
 function valueOf(key: string, bytes: number): string {
   const hash = createHash('sha256').update(key).digest('hex')
   return hash.repeat(Math.ceil(bytes / hash.length)).slice(0, bytes)
@@ -112,11 +112,11 @@ function load(client: BalsaClient, valueBytes: number): Promise<LoadResult> {
 
 interface Took {
   readonly seconds: number
-  /** The process's largest resident set in MB, as often as was looked; 0 where the system does not say. */
+  /** The process's peak resident set size in MB, as of the last poll; 0 if unavailable. */
   readonly peakMb: number
 }
 
-/** Runs a command in a process of its own, and measures it. */
+/** Runs a `balsa` command in a child process and measures it. */
 export async function balsa(args: readonly string[]): Promise<Took> {
   const began = performance.now()
   const child = spawn(process.env.BALSA_NODE ?? process.execPath, [CLI, ...args], {

@@ -1,23 +1,23 @@
-// One client of the library in a process of its own. clients.ts starts it and tells it what to do over the channel
-// between the two; it ends when that channel does.
+// Runs one client in a child process. clients.ts starts it and sends it tasks over IPC. It exits when the IPC channel
+// closes.
 import { BalsaClient } from '../src/index.ts'
 import { count, type Counted } from './load.ts'
 import type { ClientCertificates } from './local-cluster.ts'
 import { workloadOf, type Op, type WorkloadOptions } from './workload.ts'
 
-/** To the process, once for every row. */
+/** Sent to the child process, once per result row. */
 export interface Task extends WorkloadOptions {
   readonly endpoints: readonly string[]
-  /** Undefined: no TLS. */
+  /** Undefined disables TLS. */
   readonly tls?: ClientCertificates | undefined
   readonly op: Op
-  /** Of this process alone. */
+  /** The number of concurrent operations in this process. */
   readonly inFlight: number
   readonly warmUpMs: number
   readonly measureMs: number
 }
 
-/** From the process: that it has begun, and what it counted. */
+/** Sent by the child process when it starts a task, and when it finishes or fails. */
 export type Report =
   | { readonly type: 'begun' }
   | {

@@ -7,14 +7,14 @@ import { resultOf, type LoadResult } from './load.ts'
 
 const PROGRAM = fileURLToPath(new URL('client-process.ts', import.meta.url))
 
-/** A row, and how many writes all clients made for it, the warm-up's too. */
+/** A result row, and the total number of writes by all clients, including the warm-up. */
 export interface ClientsResult {
   readonly row: LoadResult
   readonly writes: { readonly begun: number; readonly acknowledged: number }
   readonly firstError: string | undefined
 }
 
-/** Client processes on the Node that BALSA_NODE names, as many as asked for. */
+/** A pool of client processes, running on the Node.js binary in BALSA_NODE. */
 export class Clients implements AsyncDisposable {
   readonly #children: readonly ChildProcess[]
 
@@ -29,9 +29,9 @@ export class Clients implements AsyncDisposable {
   }
 
   /**
-   * The load of all of them together: `task.inFlight` is spread over them.
+   * Runs the load on all clients, dividing `task.inFlight` among them.
    *
-   * @param onBegun is called when the last of them has begun its warm-up
+   * @param onStarted called when the last client has started its warm-up
    */
   async measure(task: Task, onBegun: () => void): Promise<ClientsResult> {
     let begun = 0

@@ -7,13 +7,13 @@ import { usageOf } from './processes.ts'
 
 const TABS = 10
 
-/** The pages by name. Cluster comes last, because one of its tabs then shows the killed nodes. */
+/** The pages by name. Cluster comes last because one of its tabs is reused to observe the killed nodes. */
 const ROUTES = { Keys: 'keys?prefix=users/&key=users/1', Raft: 'raft', Cluster: 'cluster' }
 
-/** Each measurement of processor time lasts this long, after half as long for the node to settle. */
+/** The duration of each CPU measurement. The node first gets half as long to settle. */
 const MEASURE_MS = 30_000
 
-/** Measures what visible tabs of each page cost the leader that serves them, and how soon one shows a killed node. */
+/** Measures the leader's CPU usage with visible tabs of each page, and how quickly a tab shows a killed node. */
 export async function measureConsole({
   basePort,
 }: {
@@ -33,7 +33,7 @@ export async function measureConsole({
     costs[`leader with ${TABS} tabs of ${name}, % of a core`] = await percentOfCore(leader)
   }
   if ((await client.status()).term !== term) throw new Error('the leader changed during the measurement: run it again')
-  // Ten tabs that draw at the same moment would measure the cores of this machine.
+  // With ten tabs rendering concurrently, the result would depend on this machine's CPU count.
   const page = pages.pop()!
   await Promise.all(pages.map((other) => other.close()))
   const follower = cluster.nodes.find((node) => node !== leader)!
@@ -52,14 +52,17 @@ async function percentOfCore({ pid }: LocalNode): Promise<string> {
   return ((100 * (usageOf(pid)!.cpuMs - before.cpuMs)) / MEASURE_MS).toFixed(2)
 }
 
-/** Kills a node, and returns the milliseconds until the page shows it. The page notes the time, because asking it takes a while. */
+/**
+ * Kills a node and returns the milliseconds until the page shows it. The page records the time itself, because
+ * querying it is slow.
+ */
 async function timeToShow(page: Page, { pid }: LocalNode, selector: string): Promise<string> {
   const observe = `void (window.shownAt = new Promise((resolve) => {
     const check = () => document.querySelector('${selector}') && resolve(Date.now())
     new MutationObserver(check).observe(document.body, { subtree: true, childList: true })
   }))`
   await page.evaluate(observe)
-  // The worst moment is just after an answer.
+  // The worst case is right after a response.
   await page.waitForResponse('**/api/cluster')
   const killedAt = Date.now()
   process.kill(pid, 'SIGKILL')

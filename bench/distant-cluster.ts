@@ -9,17 +9,17 @@ import { CLI, endProcess, PEER_PORT_OFFSET, type LocalCluster } from './local-cl
 import { freeBasePort } from './ports.ts'
 
 export interface DistantClusterOptions {
-  /** Milliseconds from one node to another, and between a client and a node: one way. */
+  /** The one-way delay in milliseconds, both between nodes and between a client and a node. */
   readonly delayMs: number
   /** The lowest client port to try. */
   readonly basePort: number
-  /** Further flags of `balsa serve`. */
+  /** Extra flags for `balsa serve`. */
   readonly flags: readonly string[]
 }
 
 /**
- * Starts nodes on this machine that are far from each other and from their clients. All their connections go through
- * relays in this process. So it should be idle while something is measured.
+ * Starts local nodes with simulated latency to each other and to their clients. All connections go through relays in
+ * this process, so it should stay idle during a measurement.
  */
 export async function startDistantCluster(
   nodes: number,
@@ -33,7 +33,7 @@ export async function startDistantCluster(
   }))
   const dir = await mkdtemp(join(tmpdir(), 'balsa-bench-'))
   const peers = await Relay.listen({ nodes: new Map(members.map(({ id, peerPort }) => [id, peerPort])) })
-  // Nobody connects to the client, so it needs no port.
+  // The client accepts no connections, so it needs no port.
   const clients = await Relay.listen({
     nodes: new Map([['client', 0], ...members.map(({ id, clientPort }) => [id, clientPort] as const)]),
   })
@@ -48,7 +48,7 @@ export async function startDistantCluster(
     await Promise.all([peers.close(), clients.close(), rm(dir, { recursive: true, force: true })])
   }
   const started = members.map(({ id, clientPort, peerPort }) => {
-    // Clients also go where the nodes tell them.
+    // Clients also connect to the addresses that the nodes advertise.
     const clientAddress = clients.address('client', id)
     const own = `127.0.0.1:${peerPort}`
     const others = members.map((peer) => `${peer.id}=${peer.id === id ? own : peers.address(id, peer.id)}`)

@@ -32,7 +32,7 @@ for (const [name, route] of [
 ]) {
   const times: number[] = []
   for (let run = 0; run < RUNS; run++) {
-    // Each tab begins with an empty cache.
+    // Each tab starts with an empty cache.
     await using tab = await openConsole(browser, cluster.endpoints[run % cluster.endpoints.length]!, route)
     times.push(Math.round(await tab.page.evaluate<number>(PAINTED)))
   }

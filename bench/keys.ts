@@ -1,17 +1,17 @@
-/** How the keys of a load are chosen. */
+/** How a workload chooses its keys. */
 export type KeyDistribution = 'uniform' | 'zipfian'
 
-/** YCSB's constant: of 100,000 keys, the first has a twelfth of all operations. */
+/** YCSB's constant. With 100,000 keys, the first one gets a twelfth of all operations. */
 export const ZIPF_EXPONENT = 0.99
 
-/** Chooses numbers from 0 to below `count`, each as likely as any other. `random` gives 0 to below 1. */
+/** Returns a function that picks integers in [0, count) uniformly. `random` must return values in [0, 1). */
 export function uniform(count: number, random: () => number): () => number {
   return () => Math.floor(random() * count)
 }
 
 /**
- * Chooses numbers from 0 to below `count` by Zipf's law: the k-th is as likely as 1/k^`exponent`. From a table of the
- * sums, so that it is exact and costs a binary search.
+ * Returns a function that picks integers in [0, count) by Zipf's law: the probability of the k-th is proportional to
+ * 1/k^`exponent`. A table of cumulative sums makes it exact, at the cost of a binary search.
  */
 export function zipfian(count: number, random: () => number, exponent = ZIPF_EXPONENT): () => number {
   const sums = new Float64Array(count)
@@ -33,7 +33,7 @@ export function zipfian(count: number, random: () => number, exponent = ZIPF_EXP
   }
 }
 
-/** The chooser of that name. */
+/** Returns the key chooser for a distribution. */
 export function chooserOf(distribution: KeyDistribution, count: number, random = Math.random): () => number {
   return distribution === 'uniform' ? uniform(count, random) : zipfian(count, random)
 }

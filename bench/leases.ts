@@ -3,24 +3,23 @@ import { BalsaClient, type Lease } from '../src/index.ts'
 import { startBalsa } from './etcd/balsa-cluster.ts'
 import { untilQuiet, usageOf } from './processes.ts'
 
-/** A client renews a lease after a third of its time. So all of them are renewed every ten seconds. */
+/** A client renews a lease after a third of its TTL, so each one is renewed every ten seconds. */
 const TTL_MS = 30_000
 const RENEWAL_MS = TTL_MS / 3
 const IN_FLIGHT = 256
 
 export interface LeaseBenchResult {
   readonly leases: number
-  /** The number granted in a second. */
   readonly grantedPerSecond: number
-  /** The part of one core that the leader needs to keep all of them alive every ten seconds. */
+  /** The fraction of a core that the leader uses to renew all leases every ten seconds. */
   readonly leaderCores: number
-  /** The same before the first lease, with nothing to do. */
+  /** The same for an idle leader, before the first lease. */
   readonly idleCores: number
-  /** By how much the leader's resident memory has grown for each lease, in bytes, with the entries of its log. */
+  /** The growth of the leader's resident memory per lease, in bytes, including log entries. */
   readonly bytesPerLease: number
 }
 
-/** Grants leases to one client of the library, which keeps them alive, and measures what that costs the leader. */
+/** Grants leases to one client, which keeps them alive, and measures the cost to the leader. */
 export async function measureLeases(
   { leases }: { readonly leases: number },
   say: (text: string) => void,
@@ -43,7 +42,7 @@ export async function measureLeases(
     return Math.round(((usageOf(pid)!.cpuMs - before) / ms) * 1000) / 1000
   }
 
-  // As many entries in the log, so that what they take is there before.
+  // First write the same number of log entries, so that their memory is part of the baseline.
   await each(() => client.put('key', 'value'))
   await untilQuiet([pid], 30_000)
   const idleCores = await coresFor(RENEWAL_MS)
@@ -55,7 +54,7 @@ export async function measureLeases(
   const leaderCores = await coresFor(3 * RENEWAL_MS)
   const bytesPerLease = Math.round((usageOf(pid)!.rssBytes - before) / leases)
   if (held.some(({ signal }) => signal.aborted)) throw new Error('a lease expired during the measurement')
-  // The cluster ends anyway: nothing has to be revoked.
+  // The cluster is about to stop, so there is no need to wait for the leases to be revoked.
   void client.close()
   const grantedPerSecond = Math.round((leases * 1000) / grantingMs)
   return { leases, grantedPerSecond, leaderCores, idleCores, bytesPerLease }

@@ -18,15 +18,15 @@ export interface LoadResult extends Latencies {
   readonly op: string
   readonly inFlight: number
   readonly opsPerSecond: number
-  /** Of the calls that the operation was made of, by their names. Absent if it is one call. */
+  /** The latencies of the operation's individual calls, by name. Absent if it is a single call. */
   readonly calls?: Readonly<Record<string, Latencies>>
-  /** Operations that failed; they count for nothing else. */
+  /** Failed operations, which are excluded from all other statistics. */
   readonly errors: number
-  /** Acknowledged within the measured time. */
+  /** Operations acknowledged during the measurement period. */
   readonly acknowledged: number
 }
 
-/** Makes a call that is a part of an operation, and counts how long it takes under the name. */
+/** Makes one of an operation's calls and records its latency under `name`. */
 export type Timed = <T>(name: string, call: () => Promise<T>) => Promise<T>
 
 export interface LoadOptions {
@@ -34,21 +34,21 @@ export interface LoadOptions {
   readonly inFlight: number
   readonly warmUpMs: number
   readonly measureMs: number
-  /** One operation, whatever it is. */
+  /** Runs one operation. */
   readonly run: (timed: Timed) => Promise<unknown>
-  /** Milliseconds; the clock of this process unless a test has its own. */
+  /** The clock, in milliseconds. Defaults to `performance.now`; tests override it. */
   readonly now?: () => number
 }
 
-/** What a closed loop counted, in a form that goes from one process to another. */
+/** The counts from a closed loop, in a form that can be sent between processes. */
 export interface Counted {
   readonly acknowledged: number
   readonly errors: number
-  /** The first error's text, where there was one. */
+  /** The first error's message, if any. */
   readonly firstError?: string | undefined
-  /** An HDR histogram of microseconds, as base64. */
+  /** A base64-encoded HDR histogram, in microseconds. */
   readonly latencies: string
-  /** The same for each name that was given to a call. */
+  /** The same for each named call. */
   readonly calls: Readonly<Record<string, string>>
 }
 
@@ -61,8 +61,8 @@ interface Counts {
 }
 
 /**
- * A closed loop: `inFlight` callers, each of which begins its next operation when its last one is answered.
- * What begins during the warm-up, or ends after the measured time, is not counted.
+ * Runs a closed loop: each of `inFlight` workers starts its next operation when the previous one completes.
+ * Operations that start during the warm-up or end after the measurement period are not counted.
  */
 export async function count(options: LoadOptions): Promise<Counted> {
   const counts: Counts = {
@@ -83,12 +83,12 @@ export async function count(options: LoadOptions): Promise<Counted> {
   }
 }
 
-/** A closed loop of this process alone, as a row. */
+/** Runs a closed loop in this process and returns its result row. */
 export async function closedLoop(options: LoadOptions): Promise<LoadResult> {
   return resultOf(options, [await count(options)])
 }
 
-/** The row that several closed loops give that ran at the same time. */
+/** Merges concurrent closed loops into one result row. */
 export function resultOf(
   what: Pick<LoadOptions, 'op' | 'inFlight' | 'measureMs'>,
   parts: readonly Counted[],
@@ -116,7 +116,7 @@ function latenciesOf(histograms: readonly (string | undefined)[]): Latencies {
   return { p50: percentile(50), p95: percentile(95), p99: percentile(99), p999: percentile(99.9) }
 }
 
-/** One microsecond to ten minutes, three digits. */
+/** Covers one microsecond to ten minutes, with three significant digits. */
 function newHistogram(): Histogram {
   return build({ highestTrackableValue: 600_000_000, numberOfSignificantValueDigits: 3 })
 }
@@ -160,7 +160,7 @@ function record(latencies: Histogram, ms: number): void {
   latencies.recordValue(Math.max(1, Math.round(ms * 1000)))
 }
 
-/** From microseconds, as the histogram has them. */
+/** Converts from microseconds, the histogram's unit. */
 function milliseconds(microseconds: number): number {
   return Math.round(microseconds) / 1000
 }

@@ -9,56 +9,58 @@ import { freeBasePort } from './ports.ts'
 /** The program that runs a node. */
 export const CLI = fileURLToPath(new URL('../dist/cli/main.js', import.meta.url))
 
-/** Where ports are looked for unless the caller says otherwise. */
+/** The default first port to try. */
 const BASE_PORT = 21_001
-/** How far a node's port for the others is above the one for clients. */
+/** The offset from a node's client port to its peer port. */
 export const PEER_PORT_OFFSET = 1000
 
-/** One node, as cluster.json has it. */
+/** A node as listed in cluster.json. */
 export interface LocalNode {
   readonly id: string
   readonly pid: number
   readonly clientAddress: string
   readonly dataDir: string
-  /** A shell's command line. */
+  /** A shell command line. */
   readonly restartCommand: string
 }
 
-/** The certificates of a client in PEM form, as text, so that they can be sent to another process. */
+/** A client's certificates as PEM strings, so that they can be sent to another process. */
 export interface ClientCertificates {
   readonly ca: string
   readonly cert: string
   readonly key: string
 }
 
-/** A cluster of real processes on this machine, in a directory that goes with it. */
+/** A cluster of real processes on this machine. Disposing of it removes its temporary directory. */
 export interface LocalCluster extends AsyncDisposable {
   readonly endpoints: readonly string[]
   readonly nodes: readonly LocalNode[]
-  /** What a client needs; undefined if there is no TLS. */
+  /** The client's certificates, or undefined without TLS. */
   readonly tls?: ClientCertificates | undefined
 }
 
-/** Which Balsa runs, and how. */
+/** Which build of Balsa to run, and how. */
 export interface Build {
-  /** The program; this checkout's by default. */
+  /** The path of the CLI. Defaults to this checkout's. */
   readonly cli?: string
-  /** Further environment variables of the nodes, such as BALSA_WRITE_MODE. */
+  /** Extra environment variables for the nodes, such as BALSA_WRITE_MODE. */
   readonly env?: Readonly<Record<string, string>>
   /** Flags for Node.js, which `cluster start` passes on to the nodes. */
   readonly nodeFlags?: readonly string[]
 }
 
 export interface LocalClusterOptions extends Build {
-  /** A directory that holds such a cluster already, or shall; a new one by default, which goes at the end. */
+  /** The directory of a new or existing cluster. Defaults to a temporary one, which is removed afterward. */
   readonly dir?: string | undefined
   /** The lowest client port to try. */
   readonly basePort?: number | undefined
-  /** True: TLS on both ports of each node, with certificates for nodes and clients. */
+  /** Enables TLS on both ports of each node, with certificates for nodes and clients. */
   readonly tls?: boolean
 }
 
-/** Starts `nodes` nodes as `balsa cluster start` does, as shipped, on free ports, on the Node that BALSA_NODE names. */
+/**
+ * Starts `nodes` nodes on free ports with the built `balsa cluster start`, using the Node.js binary in BALSA_NODE.
+ */
 export async function startLocalCluster(
   nodes: number,
   options: LocalClusterOptions = {},
@@ -97,7 +99,7 @@ function certificatesIn(dir: string): ClientCertificates {
   return { ca: String(ca), cert: String(cert), key: String(key) }
 }
 
-/** Sends a signal to a process unless it has ended, and waits for its end. */
+/** Sends a signal to a process unless it has already exited, and waits for it to exit. */
 export async function endProcess(child: ChildProcess, signal: NodeJS.Signals): Promise<void> {
   if (child.exitCode !== null || child.signalCode !== null) return
   const ended = new Promise((resolve) => child.once('exit', resolve))
@@ -105,7 +107,7 @@ export async function endProcess(child: ChildProcess, signal: NodeJS.Signals): P
   await ended
 }
 
-/** Resolves at the line that says so; rejects with all that was printed where the process ends before. */
+/** Resolves when the process prints "ready". Rejects with its output if it exits first. */
 function ready(child: ChildProcess): Promise<void> {
   let printed = ''
   return new Promise((resolve, reject) => {

@@ -137,7 +137,7 @@ async function bench(options: Options): Promise<void> {
   await load(options, cluster)
 }
 
-/** The nodes allow fast writes only if some are measured. */
+/** Enables fast writes on the nodes only if a measured operation uses them. */
 function startCluster({ nodes, basePort, delay, ops }: Options): Promise<LocalCluster> {
   const writeMode = ops.some(isFast) ? 'nilext' : 'raft'
   return delay > 0

@@ -15,11 +15,11 @@ export interface MeasureOptions {
   readonly keysDistribution: KeyDistribution
   readonly valueBytes: readonly number[]
   readonly percent: number
-  /** The number of further clients that read all keys over and over meanwhile. */
+  /** The number of extra clients that continuously scan all keys. */
   readonly scans: number
-  /** The number of times that everything is measured, by turns. */
+  /** The number of times to repeat the whole set of measurements. */
   readonly rounds: number
-  /** Measures again while other processes use more than this percentage of the machine. */
+  /** A measurement is repeated if other processes used more than this percentage of all CPUs. */
   readonly othersAtMost: number
   /** Seconds. */
   readonly warmUp: number
@@ -27,47 +27,47 @@ export interface MeasureOptions {
   readonly seconds: number
 }
 
-/** What one process had a part in a row. */
+/** One process's resource usage during a measurement. */
 export interface ProcessCost {
   readonly process: string
   readonly role: 'leader' | 'follower' | 'client'
-  /** User and system time, in microseconds for each acknowledged operation of all clients. */
+  /** User and system CPU time, in microseconds per acknowledged operation across all clients. */
   readonly cpuUsPerOp: number
-  /** Resident set at the end, in bytes. */
+  /** The resident set size at the end, in bytes. */
   readonly rssBytes: number
-  /** The part of it that is files, such as LevelDB's tables. */
+  /** The file-backed part of the resident set, such as LevelDB's tables. */
   readonly fileBytes: number
 }
 
-/** A row of results with what it cost. */
+/** A result row, including resource usage. */
 export interface Row extends LoadResult {
   readonly valueBytes: number
   readonly clients: number
   readonly keys: number
   readonly keysDistribution: KeyDistribution
-  /** Of `mixed` and `recent`. */
+  /** Only for `mixed` and `recent`. */
   readonly percent?: number
   readonly scans: number
-  /** The percentage of all processors that other processes used meanwhile. */
+  /** The percentage of all CPUs that other processes used during the measurement. */
   readonly othersPercent: number
   readonly processes: readonly ProcessCost[]
 }
 
-/** What all values together take at most: fewer keys are filled where values are large. */
+/** The maximum total size of all values. Fewer keys are written if the values are large. */
 const MAX_FILL_BYTES = 256 * 2 ** 20
 
-/** The cluster that is measured. */
+/** The cluster being measured. */
 export interface Measured {
   readonly endpoints: readonly string[]
-  /** The nodes that run on this machine, for what they cost. */
+  /** The nodes that run on this machine, whose resource usage is measured. */
   readonly nodes: readonly LocalNode[]
   readonly tls?: ClientCertificates | undefined
 }
 
 /**
- * Measures every combination, one after the other on the same cluster.
+ * Measures every combination sequentially on the same cluster.
  *
- * @throws Error where the store's revision did not grow by what was acknowledged
+ * @throws Error if the growth of the store's revision does not match the acknowledged writes
  */
 export async function measure(
   options: MeasureOptions,
@@ -119,7 +119,7 @@ async function measureRow(
   clearTimeout(atWarmUpsEnd)
   const othersPercent = costs.othersPercent()
   const processes = costs.end(row.acknowledged, (await client.status()).leader)
-  // The second of the two puts that asked for the revision is one more.
+  // Subtract the put that `revisionOf` itself makes.
   const grown = (await revisionOf(client)) - before - 1
   if (grown < writes.acknowledged || grown > writes.begun) {
     throw new Error(
@@ -137,7 +137,7 @@ async function measureRow(
   }
 }
 
-/** What the processes use between two moments. */
+/** Measures the processes' resource usage over an interval. */
 class Costs {
   readonly #nodes: readonly LocalNode[]
   readonly #clients: readonly number[]
@@ -150,7 +150,7 @@ class Costs {
   }
 
   begin(): void {
-    // This process may have relays.
+    // Include this process, which may be running relays.
     for (const pid of [...this.#nodes.map(({ pid }) => pid), ...this.#clients, process.pid]) {
       const usage = usageOf(pid)
       if (usage) this.#before.set(pid, usage)
@@ -159,7 +159,7 @@ class Costs {
     this.#machine = cpuMs === undefined ? undefined : { at: performance.now(), cpuMs }
   }
 
-  /** The share of all processors that no process of the measurement used since it began; 0 where nobody knows. */
+  /** Returns the percentage of all CPUs that unrelated processes have used since `begin`, or 0 if unknown. */
   othersPercent(): number {
     const cpuMs = machineCpuMs()
     if (cpuMs === undefined || this.#machine === undefined) return 0
@@ -191,9 +191,9 @@ class Costs {
   }
 }
 
-/** Every key exists before anything is measured. */
+/** Creates every key before any measurement. */
 async function fill(client: BalsaClient, keys: number, value: Buffer): Promise<void> {
-  // A megabyte at a time, or a thousand keys.
+  // At most one megabyte or a thousand keys per request.
   const batch = Math.max(1, Math.min(1000, Math.floor(2 ** 20 / Math.max(1, value.length))))
   for (let from = 0; from < keys; from += batch) {
     const count = Math.min(batch, keys - from)
@@ -201,7 +201,7 @@ async function fill(client: BalsaClient, keys: number, value: Buffer): Promise<v
   }
 }
 
-/** The store's revision, by a put of a key that no load uses. */
+/** Returns the store's revision by putting a key that no workload uses. */
 async function revisionOf(client: BalsaClient): Promise<number> {
   return (await client.put('bench', 'bench')).revision
 }

@@ -1,7 +1,7 @@
 import { scaleLinear, scaleLog } from 'd3-scale'
 import { line } from 'd3-shape'
 
-/** A line of a plot: its points in the order in which they are joined. */
+/** A line in a plot, with its points in drawing order. */
 export interface Line {
   readonly name: string
   readonly points: readonly (readonly [x: number, y: number])[]
@@ -9,12 +9,12 @@ export interface Line {
 
 export interface PlotOptions {
   readonly title: string
-  /** What the axes show, with the unit. */
+  /** The axis labels, including units. */
   readonly x: string
   readonly y: string
-  /** The x axis by powers of two; every x is above 0 then. */
+  /** Uses a base-2 logarithmic x axis. Every x must be positive. */
   readonly logarithmicX?: boolean
-  /** Moments on the x axis. */
+  /** Labeled markers on the x axis. */
   readonly marks?: readonly { readonly x: number; readonly text: string }[]
 }
 
@@ -24,10 +24,13 @@ const LEFT = 80
 const RIGHT = 190
 const TOP = 40
 const BOTTOM = 50
-/** Okabe and Ito's, which the colour-blind can tell apart. */
+/** The Okabe-Ito palette, which is colorblind-safe. */
 const COLOURS = ['#0072b2', '#d55e00', '#009e73', '#cc79a7', '#e69f00', '#56b4e9', '#000000']
 
-/** A plot as one SVG element; the y axis begins at 0. @throws RangeError where there is no point */
+/**
+ * Renders a plot as one SVG element, with the y axis starting at 0.
+ * @throws RangeError if there are no points
+ */
 export function linePlot(lines: readonly Line[], options: PlotOptions): string {
   const points = lines.flatMap(({ points }) => points)
   if (points.length === 0) throw new RangeError('no points')
@@ -67,7 +70,7 @@ export function linePlot(lines: readonly Line[], options: PlotOptions): string {
     ]),
     ...lines.flatMap(({ name, points }, i) => {
       const colour = COLOURS[i % COLOURS.length]!
-      // Where there are more lines than colours, the next round is dashed.
+      // Once the colors run out, reuse them with dashed lines.
       const dashes =
         i < COLOURS.length ? '' : ` stroke-dasharray="${2 + 4 * Math.floor(i / COLOURS.length)} 4"`
       return [
@@ -90,14 +93,14 @@ export function linePlot(lines: readonly Line[], options: PlotOptions): string {
   )
 }
 
-/** Plots one below another, as one SVG file. */
+/** Stacks plots vertically in one SVG file. */
 export function stacked(plots: readonly string[]): string {
   const size = `viewBox="0 0 ${WIDTH} ${plots.length * HEIGHT}" width="${WIDTH}" height="${plots.length * HEIGHT}"`
   const placed = plots.map((plot, i) => `<g transform="translate(0 ${i * HEIGHT})">${plot}</g>`)
   return `<svg xmlns="http://www.w3.org/2000/svg" ${size}><rect width="100%" height="100%" fill="white"/>${placed.join('')}</svg>\n`
 }
 
-/** Text that means itself in HTML and SVG. */
+/** Escapes text for HTML and SVG. */
 export function escapeHtml(plain: string): string {
   return plain.replace(/[&<>"]/g, (character) => `&#${character.charCodeAt(0)};`)
 }

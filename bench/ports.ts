@@ -1,9 +1,9 @@
 import { createServer } from 'node:net'
 
 /**
- * The lowest base, in steps of 100, from which on `count` client ports and as many peer ports `peerOffset` above are
- * free on 127.0.0.1.
- * @throws Error where there is none among the next 8000
+ * Finds the lowest base port, in steps of 100, for which `count` client ports and their peer ports (`peerOffset`
+ * higher) are free on 127.0.0.1.
+ * @throws Error if there is none within 8000 ports of `from`
  */
 export async function freeBasePort(from: number, count: number, peerOffset: number): Promise<number> {
   for (let base = from; base < from + 8000; base += 100) {

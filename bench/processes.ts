@@ -1,19 +1,18 @@
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 
-/** What a process has used so far. */
+/** A process's resource usage so far. */
 export interface Usage {
-  /** User and system time of all its threads since it began, in milliseconds. */
+  /** The user and system CPU time of all its threads since it started, in milliseconds. */
   readonly cpuMs: number
-  /** What it holds of memory now (resident set), in bytes. */
+  /** The current resident set size, in bytes. */
   readonly rssBytes: number
-  /** The part of it that is files, such as LevelDB's tables. The system takes it back when others need it. */
+  /** The file-backed part of the resident set, such as LevelDB's tables. The kernel can reclaim it when needed. */
   readonly fileBytes: number
 }
 
 /**
- * Reads what the kernel counts of a process; `undefined` where it has ended or the system has no /proc (other than
- * Linux).
+ * Reads a process's usage from the kernel. Returns `undefined` if it has exited or there is no /proc (outside Linux).
  */
 export function usageOf(pid: number): Usage | undefined {
   try {
@@ -26,12 +25,12 @@ export function usageOf(pid: number): Usage | undefined {
 }
 
 /**
- * From /proc/PID/stat and /proc/PID/status, see proc(5).
- * @param ticks how many units of processor time make a second
- * @throws Error where they are not such files
+ * Parses /proc/PID/stat and /proc/PID/status; see proc(5).
+ * @param ticks clock ticks per second
+ * @throws Error if the format is unexpected
  */
 export function parseUsage(stat: string, status: string, ticks: number): Usage {
-  // The second field is the name, in parentheses, and may hold anything: count from its end.
+  // The second field is the name in parentheses, which may contain anything, so count from its end.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
   const [user, system] = [Number(fields[11]), Number(fields[12])]
   const rss = /^VmRSS:\s+(\d+) kB$/m.exec(status)
@@ -46,7 +45,7 @@ export function parseUsage(stat: string, status: string, ticks: number): Usage {
   }
 }
 
-/** Processor time that all processes of this machine have used so far, in milliseconds; `undefined` without /proc. */
+/** Returns the total CPU time used on this machine so far, in milliseconds, or `undefined` without /proc. */
 export function machineCpuMs(): number | undefined {
   try {
     return parseMachineCpu(readFileSync('/proc/stat', 'utf8'), ticksPerSecond())
@@ -55,19 +54,19 @@ export function machineCpuMs(): number | undefined {
   }
 }
 
-/** From /proc/stat, see proc(5). What the host took from a virtual machine counts as used. */
+/** Parses /proc/stat; see proc(5). Steal time on a virtual machine counts as used. */
 export function parseMachineCpu(stat: string, ticks: number): number {
   const fields = /^cpu +(.+)$/m.exec(stat)![1]!.split(' ').map(Number)
   const [user, nice, system, , , irq, softirq, steal] = fields
   return ((user! + nice! + system! + irq! + softirq! + steal!) * 1000) / ticks
 }
 
-/** USER_HZ: 100 on every Linux there is, but the system knows. */
+/** USER_HZ. It is 100 on Linux in practice, but query it to be sure. */
 function ticksPerSecond(): number {
   return Number(execFileSync('getconf', ['CLK_TCK'], { encoding: 'utf8' }))
 }
 
-/** Waits until some processes use less than a twentieth of a core each on average, at most `limitMs`. */
+/** Waits until the processes average less than 5% of a core each, or until `timeoutMs` has passed. */
 export async function untilQuiet(pids: readonly number[], limitMs: number): Promise<void> {
   const total = (): number => pids.reduce((sum, pid) => sum + (usageOf(pid)?.cpuMs ?? 0), 0)
   const deadline = performance.now() + limitMs

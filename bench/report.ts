@@ -9,7 +9,7 @@ const STYLE =
   'svg{max-width:100%;height:auto}table{border-collapse:collapse;font-variant-numeric:tabular-nums}' +
   'td,th{padding:.2em .7em;text-align:right;border-bottom:1px solid #ddd}td:first-child{text-align:left}'
 
-/** One HTML file that needs nothing else: the plots as SVG, and the figures as a table. */
+/** Renders a self-contained HTML file with SVG plots and a table of the results. */
 export function htmlReport(about: string, rows: readonly Row[], availability?: Availability): string {
   const parts = [`<h1>Balsa: load on one machine</h1><p>${escapeHtml(about)}</p>`]
   if (rows.length > 0) {
@@ -35,7 +35,7 @@ function leaderOf(field: 'cpuUsPerOp'): (row: Row) => number | undefined {
   return ({ processes }) => processes.find(({ role }) => role === 'leader')?.[field]
 }
 
-/** One line for each operation and size of values. */
+/** Returns one line per operation and value size. */
 function linesOf(rows: readonly Row[], pick: (row: Row) => number | undefined): Line[] {
   const lines = new Map<string, { name: string; points: [number, number][] }>()
   for (const row of rows) {

@@ -5,7 +5,10 @@ import { spreadOf } from './statistics.ts'
 import { nameOf } from './table.ts'
 import { isFast } from './workload.ts'
 
-/** Rows of the same measurement as one, with the median of each figure. Errors and acknowledged operations are added up. */
+/**
+ * Merges rows of the same measurement, taking the median of each value. Errors and acknowledged operations are
+ * summed.
+ */
 export function mediansOf(rows: readonly Row[]): Row[] {
   return groupsOf(rows, ({ op, inFlight, valueBytes }) => `${op} ${inFlight} ${valueBytes}`).map((group) => {
     const first = group[0]!
@@ -33,8 +36,8 @@ function medianLatencies(all: readonly Latencies[]): Latencies {
 }
 
 /**
- * Median latencies over the number in flight, as one SVG: a plot for each operation, one below another. An operation with fast
- * writes is in the same plot as the one without.
+ * Plots median latency against concurrency as one SVG, with one plot per operation, stacked vertically. An operation
+ * shares its plot with its fast-write variant.
  */
 export function latencyPlot(rows: readonly Row[]): string {
   const plots = groupsOf(rows, normalName).map((group) => {
@@ -54,7 +57,7 @@ export function latencyPlot(rows: readonly Row[]): string {
   return stacked(plots)
 }
 
-/** The operation's name as it would be without fast writes. */
+/** Returns the operation's name without the `fast-` prefix. */
 function normalName(row: Row): string {
   return nameOf(row).replace('fast-', '')
 }

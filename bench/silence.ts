@@ -1,14 +1,14 @@
-/** A put of the open loop that was acknowledged. Milliseconds of one clock. */
+/** An acknowledged put from the open loop. Both times are in milliseconds on the same clock. */
 export interface Acknowledgement {
   readonly began: number
   readonly ended: number
 }
 
 /**
- * The longest time between two acknowledgements one after the other, the second of them after the kill: what the
- * leader still had on its way when it died does not count as service. Milliseconds.
+ * Returns the longest gap between consecutive acknowledgments that ends after the kill, in milliseconds. Responses
+ * that were already in flight when the leader died therefore do not count as a recovery.
  *
- * @throws RangeError where there is none before the kill or none after it
+ * @throws RangeError if there is no acknowledgment before the kill, or none after it
  */
 export function silence(acknowledgements: readonly Acknowledgement[], killedAt: number): number {
   const ends = acknowledgements.map(({ ended }) => ended).toSorted((a, b) => a - b)

@@ -15,21 +15,23 @@ export interface SnapshotOptions {
   readonly seconds: number
 }
 
-/** What it took to bring a node back that was away while the log was cut. */
+/** The cost of catching up a node that was down while the log was trimmed. */
 export interface SnapshotResult {
   readonly keys: number
   readonly megabytes: number
-  /** From the follower's first word of it to its state being in force, with nothing else going on. */
+  /** From when the follower starts receiving the snapshot until it is installed, on an idle cluster. */
   readonly idleSeconds: number
   readonly idleKeysPerSecond: number
   /** The same under a load of puts, 64 in flight. */
   readonly seconds: number
   readonly keysPerSecond: number
-  /** The most memory that each process ever had, in MB: before and after the leader sent, and of the receiver. */
+  /** Peak memory in MB: the leader's before and after sending, and the receiver's. */
   readonly leaderBeforeMb: number
   readonly leaderAfterMb: number
   readonly receiverMb: number
-  /** Of puts at 64 in flight, ms: without cuts; with; and while the snapshot is sent. */
+  /**
+   * The p99 latency of puts at 64 in flight, in ms: without log trimming, with it, and while the snapshot is sent.
+   */
   readonly p99WithoutCuts: number
   readonly p99WithCuts: number
   readonly p99WhileSending: number
@@ -41,7 +43,9 @@ export interface SnapshotResult {
 const CUTS = ['--log-keep-bytes', '1MiB', '--checkpoint-interval-ms', '1000']
 const NO_CUTS = ['--log-keep-bytes', '1024GiB', '--checkpoint-interval-ms', '1000']
 
-/** Three nodes of its own: load with and without cuts, then one that is away, comes back and is brought the state. */
+/**
+ * Starts three nodes and measures load with and without log trimming, then catches up a stopped node from a snapshot.
+ */
 export async function measureSnapshot(
   options: SnapshotOptions,
   say: (text: string) => void,
@@ -68,7 +72,10 @@ export async function measureSnapshot(
     const away = nodes.find((node) => !node.leads)!
     const others = nodes.filter((node) => node !== away)
     const endpoints = others.map(({ endpoint }) => endpoint)
-    /** Takes it away, writes more than the log keeps, brings it back, and says how long the snapshot took. */
+    /**
+     * Stops the follower, writes more than the log retains, restarts it, and returns the snapshot's duration in
+     * seconds.
+     */
     const bringBack = async (returns: () => void): Promise<number> => {
       await away.end('SIGTERM')
       await fill(endpoints, options, 0, options.keys)
@@ -127,7 +134,7 @@ class SnapshotNode {
     this.#args = ['serve', '--id', id, '--data', join(directory, id), '--peers', peers, ...listen]
   }
 
-  /** Whether the last that it said of its role is that it leads. */
+  /** Whether the last role that it logged is leader. */
   get leads(): boolean {
     return this.log.lastIndexOf('"this node is the leader"') > this.log.lastIndexOf('"following ')
   }
@@ -145,7 +152,7 @@ class SnapshotNode {
     while (!this.log.includes(words)) await new Promise((resolve) => setTimeout(resolve, 5))
   }
 
-  /** The most memory that its process ever had, in MB; 0 where the system does not say. */
+  /** Returns the process's peak memory in MB, or 0 if unavailable. */
   async peakMb(): Promise<number> {
     const status = await readFile(`/proc/${this.#child!.pid}/status`, 'utf8').catch(() => '')
     return Math.round(Number(/VmHWM:\s+(\d+)/.exec(status)?.[1] ?? 0) / 1000)
@@ -160,7 +167,7 @@ class SnapshotNode {
   }
 }
 
-/** Puts keys, many to a request. */
+/** Puts keys in batches. */
 async function fill(
   endpoints: readonly string[],
   options: SnapshotOptions,

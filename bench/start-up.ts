@@ -9,7 +9,7 @@ import { BalsaClient } from '../src/index.ts'
 
 const CLI = fileURLToPath(new URL('../dist/cli/main.js', import.meta.url))
 
-/** How many puts are under way while the store is filled. */
+/** The number of concurrent puts while the store is filled. */
 const IN_FLIGHT = 1024
 
 export interface StartUpOptions {
@@ -17,17 +17,17 @@ export interface StartUpOptions {
   readonly valueBytes: number
 }
 
-/** How long a start took, from the process's begin. Seconds. */
+/** Startup times in seconds, measured from process start. */
 export interface StartUp {
-  /** After a clean stop, or after kill -9 in the middle of writes. */
+  /** How the node was stopped: cleanly, or with kill -9 during writes. */
   readonly after: string
-  /** Until it takes part: what is on disk is read and verified, the log is replayed. */
+  /** Until the node is up: its data has been read and verified, and the log replayed. */
   readonly up: number
-  /** Until the first linearizable read is answered: with the election, after a time-out. */
+  /** Until the first linearizable read completes, including the election timeout and the election. */
   readonly serves: number
 }
 
-/** Fills a node of its own, and measures how long it takes to start again after a clean stop and after kill -9. */
+/** Fills a single node and measures how long it takes to restart after a clean stop and after kill -9. */
 export async function measureStartUp(
   options: StartUpOptions,
   say: (text: string) => void,
@@ -42,7 +42,7 @@ export async function measureStartUp(
     const results = [{ after: 'a clean stop', ...(await node.start()) }]
     await node.end('SIGTERM')
     results.push({ after: 'a clean stop', ...(await node.start()) })
-    // Some seconds of writes, so that there is something to replay.
+    // Write for a few seconds, so that there is something to replay.
     await fill(node, { ...options, keys: Math.min(options.keys, 100_000) }, say)
     await node.end('SIGKILL')
     results.push({ after: 'kill -9', ...(await node.start()) })

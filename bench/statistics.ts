@@ -1,4 +1,4 @@
-/** The middle of some figures, and how far they spread. */
+/** The median and range of a set of values. */
 export interface Spread {
   readonly median: number
   readonly min: number
@@ -6,7 +6,10 @@ export interface Spread {
   readonly count: number
 }
 
-/** Median, least and greatest. @throws RangeError where there is no figure */
+/**
+ * Returns the median, minimum, and maximum.
+ * @throws RangeError if there are no values
+ */
 export function spreadOf(figures: readonly number[]): Spread {
   if (figures.length === 0) throw new RangeError('no values')
   const sorted = figures.toSorted((a, b) => a - b)
@@ -16,17 +19,17 @@ export function spreadOf(figures: readonly number[]): Spread {
 }
 
 /**
- * The smallest figure that at least `percent` of all are not above (nearest rank), of figures in ascending order.
- * @throws RangeError where there is no figure
+ * Returns the nearest-rank percentile of values sorted in ascending order.
+ * @throws RangeError if there are no values
  */
 export function percentileOf(sorted: ArrayLike<number>, percent: number): number {
   if (sorted.length === 0) throw new RangeError('no values')
-  // Rounded first, so that 99.9 % of 1000 is the 999th although the product is a hair above it.
+  // Round first, so that 99.9% of 1000 is rank 999 despite floating-point error.
   const rank = Math.ceil(Number(((percent / 100) * sorted.length).toFixed(6)))
   return sorted[Math.min(Math.max(rank, 1), sorted.length) - 1]!
 }
 
-/** With so many digits after the point as a reader needs: `12,345`, `123`, `12.3`, `1.23`. */
+/** Formats a number with a readable number of decimal places: `12,345`, `123`, `12.3`, `1.23`. */
 export function readable(value: number): string {
   const digits = Math.abs(value) >= 100 ? 0 : Math.abs(value) >= 10 ? 1 : 2
   return value.toLocaleString('en-US', { minimumFractionDigits: digits, maximumFractionDigits: digits })

@@ -3,7 +3,7 @@ import type { Latencies } from './load.ts'
 import type { ProcessCost, Row } from './measure.ts'
 import { readable } from './statistics.ts'
 
-/** The rows as a table for a terminal. */
+/** Formats the rows as a table for a terminal. */
 export function tableOf(rows: readonly Row[]): string {
   const table = new Table({
     head: [
@@ -32,12 +32,12 @@ function latencyCells({ p50, p95, p99, p999 }: Latencies): string[] {
   return [p50, p95, p99, p999].map(readable)
 }
 
-/** The operation, with the percentage where it has one. */
+/** Returns the operation's name, with its percentage if it has one. */
 export function nameOf(row: Pick<Row, 'op' | 'percent'>): string {
   return row.percent === undefined ? row.op : `${row.op} ${row.percent} %`
 }
 
-/** The mean over the processes of a role; empty where it is not known. */
+/** Returns the mean across a role's processes, or an empty string if unknown. */
 function cpuOf(processes: readonly ProcessCost[], role: ProcessCost['role']): string {
   const costs = processes.filter((process) => process.role === role)
   if (costs.length === 0) return ''

@@ -5,21 +5,21 @@ import { mediansOf } from './rounds.ts'
 import { nameOf } from './table.ts'
 import { isFast } from './workload.ts'
 
-/** The same load without TLS and with it. */
+/** The same load with and without TLS. */
 export interface TlsResult {
   readonly op: string
   readonly valueBytes: number
   readonly inFlight: number
-  /** Operations a second. */
+  /** Operations per second. */
   readonly plain: number
   readonly tls: number
-  /** `tls` as a part of `plain`. */
+  /** `tls` divided by `plain`. */
   readonly ratio: number
 }
 
 /**
- * Measures a cluster without TLS and one with TLS on all connections. They take turns, so that what else the machine does meets
- * both. Both run all the time; the one whose turn it is not has nothing to do.
+ * Measures a cluster without TLS and one with TLS on all connections. The measurements alternate so that background
+ * activity affects both equally. Both clusters keep running, and one is idle while the other is measured.
  */
 export async function compareTls(
   options: MeasureOptions & { readonly nodes: number; readonly basePort: number },
@@ -44,7 +44,7 @@ export async function compareTls(
   return resultsOf(rows.plain, rows.tls)
 }
 
-/** Compares the medians of the same measurements. */
+/** Compares the medians of matching measurements. */
 export function resultsOf(plain: readonly Row[], tls: readonly Row[]): TlsResult[] {
   const encrypted = mediansOf(tls)
   return mediansOf(plain).map((row, i) => {
@@ -55,7 +55,7 @@ export function resultsOf(plain: readonly Row[], tls: readonly Row[]): TlsResult
   })
 }
 
-/** The results as a table for a terminal. */
+/** Formats the results as a table for a terminal. */
 export function tlsTable(results: readonly TlsResult[]): string {
   const table = new Table({
     head: ['operation', 'bytes', 'in flight', 'ops/s without TLS', 'with TLS', 'ratio'],

@@ -1,6 +1,9 @@
 import { InvalidArgumentError } from 'commander'
 
-/** For commander: a whole number, not negative. @throws InvalidArgumentError */
+/**
+ * Parses a non-negative integer for commander.
+ * @throws InvalidArgumentError
+ */
 export function wholeNumber(text: string): number {
   const value = Number(text)
   if (text.trim() === '' || !Number.isSafeInteger(value) || value < 0) {
@@ -9,7 +12,7 @@ export function wholeNumber(text: string): number {
   return value
 }
 
-/** For commander: one of some words. */
+/** Returns a commander parser that accepts one of `choices`. */
 export function oneOf<T extends string>(words: readonly T[]): (text: string) => T {
   return (text) => {
     const found = words.find((word) => word === text)
@@ -18,7 +21,7 @@ export function oneOf<T extends string>(words: readonly T[]): (text: string) => 
   }
 }
 
-/** For commander: a list with commas, each of its parts parsed by `parse`. */
+/** Returns a commander parser for a comma-separated list, using `parse` for each item. */
 export function listOf<T>(parse: (text: string) => T): (text: string) => T[] {
   return (text) => text.split(',').map((item) => parse(item.trim()))
 }

@@ -1,5 +1,5 @@
-// Many watches of one prefix in a process of their own, by the same code for Balsa and for etcd. watch.ts starts it. It ends when
-// the channel between the two does.
+// Runs many watches of one prefix in a child process, using the same code for Balsa and etcd. watch.ts starts it, and
+// it exits when the IPC channel closes.
 import { CalledStream } from '../src/rpc/called-stream.ts'
 import { DialedConnection } from '../src/rpc/dialed-connection.ts'
 import { Reader, Writer } from '../src/wire/protobuf.ts'
@@ -7,7 +7,7 @@ import { prefixEnd } from '../src/wire/range.ts'
 import { watchMethod } from '../src/wire/services.ts'
 import { watchRequest } from '../src/wire/watch.ts'
 
-/** To the process: first what to watch, then one `take` after the other. */
+/** Sent to the child process: first `watch`, then any number of `take` requests. */
 export type WatchOrder =
   | {
       readonly type: 'watch'
@@ -19,32 +19,32 @@ export type WatchOrder =
     }
   | { readonly type: 'take' }
 
-/** From the process. */
+/** Sent by the child process. */
 export type WatchReport =
   | { readonly type: 'ready' }
   | {
       readonly type: 'counted'
-      /** All events since the last time. */
+      /** The number of events since the previous report. */
       readonly events: number
-      /** When the last watcher got each revision, in milliseconds of the machine's monotonic clock. */
+      /** When the last watcher received each revision, in milliseconds on the machine's monotonic clock. */
       readonly last: readonly (readonly [revision: number, at: number])[]
     }
 
-/** What is read of a message. */
+/** The fields that are read from a watch response. */
 interface News {
-  /** That of the first event. Only watched keys are written, so each further event has the next one. */
+  /** The first event's revision. Only watched keys are written, so the other events have consecutive revisions. */
   revision: number
   events: number
 }
 
 interface WatchApi {
   readonly path: string
-  /** The messages with which each stream begins. */
+  /** The initial messages of each stream. */
   readonly streams: (prefix: Buffer, watchers: number) => readonly (readonly Uint8Array[])[]
   readonly read: (message: Uint8Array) => News
 }
 
-/** A stream for each watch. */
+/** Uses one stream per watch. */
 const BALSA: WatchApi = {
   path: watchMethod.path,
   streams(from, watchers) {
@@ -62,7 +62,7 @@ const BALSA: WatchApi = {
   },
 }
 
-/** All watches in one stream, as etcd's own client has them. Field numbers are those of etcd's rpc.proto. */
+/** Uses one stream for all watches, like etcd's own client. Field numbers come from etcd's rpc.proto. */
 const ETCD: WatchApi = {
   path: '/etcdserverpb.Watch/Watch',
   streams(from, watchers) {
@@ -85,12 +85,12 @@ const ETCD: WatchApi = {
   },
 }
 
-/** The revision of an event, by the tags of its entry and of the revision in that. */
+/** Reads an event's revision, given the tags of its entry and of the entry's revision field. */
 function revisionOf(event: Reader, entryTag: number, revisionTag: number): number {
   return fieldOf(fieldOf(event, entryTag).nested(), revisionTag).uint()
 }
 
-/** Moves on to the field with this tag. */
+/** Advances to the field with the given tag. */
 function fieldOf(reader: Reader, wanted: number): Reader {
   for (let tag = reader.tag(); tag !== wanted; tag = reader.tag()) {
     if (tag === 0) throw new Error(`event has no field with tag ${wanted}`)
@@ -101,7 +101,7 @@ function fieldOf(reader: Reader, wanted: number): Reader {
 
 let events = 0
 let last = new Map<number, number>()
-/** The number of watchers that have a revision, as long as others lack it. */
+/** The number of watchers that have received each revision, until all of them have. */
 const reached = new Map<number, number>()
 
 function watch({ system, address, prefix, watchers }: Extract<WatchOrder, { type: 'watch' }>): void {
@@ -111,7 +111,7 @@ function watch({ system, address, prefix, watchers }: Extract<WatchOrder, { type
     message(bytes: Uint8Array): void {
       const news = api.read(bytes)
       events += news.events
-      // A watcher that is behind gets several revisions in one message. Each of them has come only now.
+      // A lagging watcher receives several revisions in one message. All of them count as arriving now.
       for (let revision = news.revision; revision < news.revision + news.events; revision++) {
         const count = (reached.get(revision) ?? 0) + 1
         if (count < watchers) reached.set(revision, count)
@@ -120,7 +120,7 @@ function watch({ system, address, prefix, watchers }: Extract<WatchOrder, { type
           last.set(revision, Number(process.hrtime.bigint()) / 1e6)
         }
       }
-      // The first answer to each watch has no events.
+      // The first response to each watch has no events.
       if (news.events === 0 && ++begun === watchers) tell({ type: 'ready' })
     },
     closed: (why: unknown) => process.exit(why === undefined ? 0 : 1),

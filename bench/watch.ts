@@ -11,7 +11,7 @@ import { percentileOf } from './statistics.ts'
 import type { WatchOrder, WatchReport } from './watch-process.ts'
 
 export interface WatchBenchOptions {
-  /** How many watchers of one prefix, all at one node, which does not lead. */
+  /** The number of watchers. All watch the same prefix on one follower. */
   readonly watchers: number
   readonly valueBytes: number
   readonly warmUp: number
@@ -22,14 +22,17 @@ export interface WatchBenchOptions {
 export interface WatchBenchResult {
   readonly system: string
   readonly watchers: number
-  /** From the acknowledgement of a put to the last watcher that has it, at 100 puts a second. */
+  /** From a put's acknowledgment until the last watcher receives it, at 100 puts per second. */
   readonly lagP50: number
   readonly lagP99: number
   readonly putP50: number
   readonly putP50WithoutWatchers: number
-  /** Events that all watchers got in a second, when puts come faster than they can be told of, until the last one had all. */
+  /**
+   * Events delivered per second across all watchers when puts outpace delivery, measured until the last watcher
+   * catches up.
+   */
   readonly eventsPerSecond: number
-  /** What the node of the watchers took for each of them, before the first put. */
+  /** The memory per watcher on the watchers' node, before the first put. */
   readonly kilobytesPerWatcher: number
 }
 
@@ -38,11 +41,14 @@ const PREFIX = 'watched/'
 const KEY = Buffer.from(`${PREFIX}key`)
 const PUTS_PER_SECOND = 100
 const IN_FLIGHT = 64
-/** At the end puts are made as fast as possible: so many, or fewer if that is more than so many events for all watchers. */
+/**
+ * The final phase sends `MAX_PUTS` puts as fast as possible, or fewer if they would produce more than `MAX_EVENTS`
+ * events.
+ */
 const MOST_PUTS = 5000
 const MOST_EVENTS = 5_000_000
 
-/** Watchers of a cluster of its own. */
+/** Starts a cluster and measures watchers on it. */
 export async function measureWatch(
   options: WatchBenchOptions,
   say: (text: string) => void,
@@ -51,7 +57,7 @@ export async function measureWatch(
   return await measureWatchOf(cluster, options, say)
 }
 
-/** The watchers are in a process of their own, which does no more than count. */
+/** The watchers run in a child process that only counts events. */
 export async function measureWatchOf(
   system: System,
   { watchers, valueBytes, warmUp, seconds }: WatchBenchOptions,
@@ -62,7 +68,7 @@ export async function measureWatchOf(
   using writer = new UnaryClient(leader.address)
   const put = { key: KEY, value: Buffer.alloc(valueBytes, 'x') }
 
-  /** Puts at a steady rate. Returns the latencies, and when each was acknowledged, by revision. */
+  /** Puts at a steady rate. Returns the latencies, and the acknowledgment times by revision. */
   const putFor = async (forSeconds: number) => {
     const latencies: number[] = []
     const acknowledged = new Map<number, number>()
@@ -120,7 +126,7 @@ export async function measureWatchOf(
   }
 }
 
-/** The process with the watchers. */
+/** The child process that runs the watchers. */
 class Counting implements AsyncDisposable {
   readonly #child: ChildProcess = fork(PROGRAM, {
     execPath: process.env.BALSA_NODE ?? process.execPath,
@@ -131,14 +137,14 @@ class Counting implements AsyncDisposable {
     await this.#ask({ type: 'watch', ...what })
   }
 
-  /** What has come since the last call. */
+  /** Returns what has been received since the last call. */
   async take(): Promise<Extract<WatchReport, { type: 'counted' }>> {
     const report = await this.#ask({ type: 'take' })
     if (report.type !== 'counted') throw new Error('the watchers are not ready yet')
     return report
   }
 
-  /** Waits for so many events. Resolves to when the last watcher got each revision. */
+  /** Waits for the given number of events. Resolves to the time at which the last watcher received each revision. */
   async await(events: number): Promise<Map<number, number>> {
     const last = new Map<number, number>()
     for (let count = 0, tries = 0; count < events; tries++) {
@@ -169,7 +175,7 @@ class Counting implements AsyncDisposable {
   }
 }
 
-/** The machine's monotonic clock, the same in all processes, in milliseconds. */
+/** The machine's monotonic clock, which all processes share, in milliseconds. */
 function now(): number {
   return Number(process.hrtime.bigint()) / 1e6
 }

@@ -3,7 +3,7 @@ import type { BalsaClient } from '../src/index.ts'
 import { chooserOf, type KeyDistribution } from './keys.ts'
 import type { LoadOptions, Timed } from './load.ts'
 
-/** What a caller does over and over. */
+/** The operations that a worker can run in a loop. */
 export const OPS = Object.freeze([
   ...(['put', 'get', 'lease-get', 'stale-get', 'mixed', 'recent'] as const),
   ...(['fast-put', 'fast-mixed', 'fast-recent'] as const),
@@ -13,12 +13,12 @@ export const OPS = Object.freeze([
 /** One of OPS. */
 export type Op = (typeof OPS)[number]
 
-/** True for an operation with fast writes: the nodes have to allow them. */
+/** Whether the operation uses fast writes, which must be enabled on the nodes. */
 export function isFast(op: string): boolean {
   return op.startsWith('fast-')
 }
 
-/** True for an operation that `percent` is for. */
+/** Whether `percent` applies to the operation. */
 export function hasPercent(op: Op): boolean {
   return /mixed|recent/.test(op)
 }
@@ -28,13 +28,13 @@ export interface WorkloadOptions {
   readonly valueBytes: number
   readonly distribution: KeyDistribution
   /**
-   * Of `mixed`: how many of a hundred operations are puts; the others are linearizable gets. Of `recent`: how many are
-   * a put and then a linearizable get of the same key, in one; the others are gets of any key.
+   * For `mixed`, the percentage of operations that are puts; the rest are linearizable gets. For `recent`, the
+   * percentage that are a put followed by a linearizable get of the same key; the rest are gets of a random key.
    */
   readonly percent: number
 }
 
-/** An operation, and how many writes it has made so far, counted from the begin. */
+/** An operation, and the total number of writes that it has made so far. */
 export interface Workload {
   readonly run: (timed?: Timed) => Promise<unknown>
   readonly writes: { begun: number; acknowledged: number }
@@ -49,13 +49,13 @@ const untimed: Timed = (_name, call) => call()
 /** The number of keys that `range` reads. */
 export const RANGE_KEYS = 1000
 
-/** Values are 256 different ones, made beforehand: what is measured is not the making of random bytes. */
+/** Uses 256 pregenerated values, so that generating random bytes is not part of the measurement. */
 export function workloadOf(op: Op, client: Store, options: WorkloadOptions, random = Math.random): Workload {
   const choose = chooserOf(options.distribution, options.keys, random)
   const names = Array.from({ length: options.keys }, (_, i) => Buffer.from(`key-${i}`))
   const values = Array.from({ length: 256 }, () => randomBytes(options.valueBytes))
   const writes = { begun: 0, acknowledged: 0 }
-  /** Returns the revision. A fast write has none: then 0. */
+  /** Returns the revision, or 0 for a fast write, which has none. */
   const put = async (key: Buffer): Promise<number> => {
     const value = values[writes.begun++ % values.length]!
     const revision = isFast(op)
@@ -92,7 +92,7 @@ export function workloadOf(op: Op, client: Store, options: WorkloadOptions, rand
     'fast-mixed': mixed,
     recent: recentOrOld,
     'fast-recent': recentOrOld,
-    // Behind the last key, there is nothing.
+    // A range that starts at the last key contains only that key.
     range: () => read(names[choose()]!, RANGE_KEYS, 1),
     scan: () => read(Buffer.alloc(0), undefined, options.keys),
     count: async () => {

@@ -3,7 +3,7 @@ import type { Outcome } from './rounds.ts'
 
 const [WIDTH, LEFT, ROW, TOP] = [760, 210, 34, 40]
 
-/** A picture of outcomes: a row for each, a dot for each time without service, a line where half of them lie. */
+/** Plots the outcomes as SVG: one row per outcome, with a dot for each downtime and a line at the median. */
 export function plot(title: string, outcomes: readonly Outcome[]): string {
   const largest = Math.max(1000, ...outcomes.flatMap(({ gaps }) => gaps))
   const step = [200, 500, 1000, 2000, 5000, 10_000].find((step) => largest / step <= 9) ?? 20_000

@@ -1,9 +1,9 @@
 import { BalsaError, type BalsaClient } from '../../src/index.ts'
 
-/** How long each prober rests between two puts, in milliseconds: nothing here measures throughput. */
+/** The delay between puts in each loop, in milliseconds. Throughput is not measured here. */
 const REST_MS = 4
 
-/** Puts that go on through whatever happens, and when each of them was acknowledged. */
+/** Sends puts continuously, regardless of faults, and records when each is acknowledged. */
 export class Prober {
   readonly #client: BalsaClient
   readonly #times: number[] = []
@@ -11,18 +11,18 @@ export class Prober {
   #failed = 0
   #stopping = false
 
-  /** Begins at once. The client's time-out should be longer than any fault lasts. */
+  /** Starts immediately. The client's timeout should be longer than any fault. */
   constructor(client: BalsaClient, inFlight: number) {
     this.#client = client
     this.#loops = Array.from({ length: inFlight }, (_, i) => this.#put(`availability/${i}`))
   }
 
-  /** Puts that failed although the client library tried until its deadline. */
+  /** The number of puts that failed even though the client retried until its deadline. */
   get failed(): number {
     return this.#failed
   }
 
-  /** The longest time between two acknowledgements that came after `since`, or between it and the first, in ms. */
+  /** Returns the longest time without an acknowledgment after `since`, in milliseconds. */
   longestGap(since: number): number {
     let [longest, before] = [0, since]
     for (const time of this.#times.filter((time) => time > since)) {
@@ -32,7 +32,7 @@ export class Prober {
     return longest
   }
 
-  /** Resolves when `count` puts have been acknowledged from now on. */
+  /** Resolves once `count` more puts have been acknowledged. */
   async acknowledges(count: number, patienceMs = 60_000): Promise<void> {
     const [wanted, deadline] = [this.#times.length + count, performance.now() + patienceMs]
     while (this.#times.length < wanted) {

@@ -2,17 +2,17 @@ import type { ChaosTarget, FaultKind } from '../../src/tools/chaos/target.ts'
 import { BalsaClient } from '../../src/index.ts'
 import { Prober } from './prober.ts'
 
-/** What is done to a cluster, again and again, to see how long it does not serve. */
+/** A fault that is injected repeatedly to measure the downtime it causes. */
 export interface Round {
   readonly name: string
-  /** Default: nothing that a target may lack. */
+  /** The kind of fault that the target must support, if any. */
   readonly needs?: FaultKind
-  /** @param node the leader, or the first of the others, as `of` says */
+  /** The role of the `node` that is passed to `inject` and `recover`. */
   readonly of: 'leader' | 'follower'
   harm(target: ChaosTarget, node: string, client: BalsaClient): Promise<unknown>
-  /** Default: there is nothing to mend. */
+  /** Omitted if there is nothing to undo. */
   mend?(target: ChaosTarget, node: string): Promise<unknown>
-  /** Whether there is no service before it is mended: then it is mended at once. */
+  /** True if the cluster is unavailable until `recover`, which is then called immediately. */
   readonly endsService?: boolean
 }
 
@@ -20,7 +20,7 @@ const each = (target: ChaosTarget, what: (id: string) => Promise<unknown>) =>
   Promise.all(target.nodes.map(what))
 const others = (target: ChaosTarget, node: string) => target.nodes.filter((id) => id !== node)
 
-/** In the order in which they are measured. */
+/** The rounds, in the order in which they run. */
 export const ROUNDS: readonly Round[] = Object.freeze([
   {
     name: 'transfer leadership',
@@ -87,22 +87,22 @@ export const ROUNDS: readonly Round[] = Object.freeze([
   },
 ])
 
-/** What came of one kind of round. */
+/** The results of one round. */
 export interface Outcome {
   readonly round: string
-  /** The time without service of each, in milliseconds, the shortest first. */
+  /** The downtime of each run in milliseconds, in ascending order. */
   readonly gaps: readonly number[]
-  /** Puts that failed in the end. */
+  /** The number of puts that failed despite retries. */
   readonly failed: number
 }
 
-/** How long a fault lasts at least after there is service again, and how long there is peace between two, in ms. */
+/** How long a fault stays in place after service resumes, and the pause between faults, in milliseconds. */
 const LASTS_MS = 1000
 const PEACE_MS = 1000
 
 const rest = (milliseconds: number) => new Promise((resolve) => setTimeout(resolve, milliseconds))
 
-/** Does one kind of harm `times` times, under a light load, and waits each time until every node is back. */
+/** Injects a fault `times` times under light load, and waits for every node to recover each time. */
 export async function measureRound(
   target: ChaosTarget,
   round: Round,
@@ -138,7 +138,7 @@ export async function measureRound(
   return { round: round.name, gaps: gaps.sort((one, other) => one - other), failed: prober.failed }
 }
 
-/** Resolves with the leader's id when every node answers and has applied what the leader had committed. */
+/** Returns the leader's id once every node is reachable and has applied what the leader had committed. */
 async function allBack(client: BalsaClient): Promise<string> {
   const deadline = performance.now() + 120_000
   let wanted: number | undefined

@@ -10,14 +10,14 @@ import { usageOf } from '../processes.ts'
 
 const SERVER = fileURLToPath(new URL('server.ts', import.meta.url))
 
-/** What an empty unary call costs the process that answers it. */
+/** The server's cost of handling an empty unary call. */
 export interface Cost {
   readonly perSecond: number
   /** User and system time, in microseconds. */
   readonly cpuUs: number
 }
 
-/** A server in a process of its own, on the Node that BALSA_NODE names. */
+/** A server in a child process, running on the Node.js binary in BALSA_NODE. */
 export class Echo {
   readonly #process: ChildProcess
   readonly #port: number

@@ -1,4 +1,7 @@
-/** A process that answers every Put with nothing done: by grpc-js, or as a node does, as its first argument says. */
+/**
+ * A server that responds to every Put without doing any work. The first argument selects grpc-js or Balsa's own
+ * server.
+ */
 import { Server as GrpcServer, ServerCredentials } from '@grpc/grpc-js'
 import { systemClock } from '../../src/clock.ts'
 import { OpenConnections } from '../../src/rpc/open-connections.ts'

@@ -18,7 +18,7 @@ import {
 } from './system.ts'
 import { methodsOf } from './unary.ts'
 
-/** Three nodes as `balsa cluster start` starts them, data in `dir` or in a folder that goes at the end. */
+/** Starts three nodes with `balsa cluster start`, with their data in `dir` or in a temporary directory. */
 export async function startBalsa(
   dir?: string,
   fromPort?: number,
@@ -28,7 +28,7 @@ export async function startBalsa(
   return new BalsaCluster(await startLocalCluster(3, { ...build, dir, basePort: fromPort }), api)
 }
 
-/** Our side of the comparison. */
+/** The Balsa side of the comparison. */
 export class BalsaCluster implements System {
   readonly name = 'balsa'
   readonly api: Api
@@ -37,7 +37,7 @@ export class BalsaCluster implements System {
   readonly range: System['range']
   readonly #cluster: LocalCluster
   readonly #client: BalsaClient
-  /** What was started again after a kill: no longer the cluster's own. */
+  /** Nodes that were restarted after a kill, which `balsa cluster start` no longer manages. */
   readonly #restarted = new Map<string, ChildProcess>()
 
   constructor(cluster: LocalCluster, api: Api) {
@@ -86,7 +86,7 @@ export class BalsaCluster implements System {
     })
   }
 
-  /** A read tells the revision of its key only; a status tells what the leader has applied. */
+  /** A read returns only its key's revision, so this uses the leader's status. */
   revision(): Promise<number> {
     return eventually(async () => {
       await this.#client.get(keyName(0))
@@ -110,7 +110,7 @@ export class BalsaCluster implements System {
     await this.#client.transferLeader(to.id)
   }
 
-  /** Starts a node that was killed, and waits for nothing. */
+  /** Starts a killed node without waiting for it. */
   start(member: Member, launcher: Launcher = (_id, command) => command): void {
     const { restartCommand } = this.#cluster.nodes.find(({ id }) => id === member.id)!
     const [program, ...args] = launcher(member.id, ['sh', '-c', `exec ${restartCommand} "$@"`, 'sh'])

@@ -8,14 +8,15 @@ export interface Contestant extends Build {
   readonly label: string
 }
 
-/** The label of etcd, which every figure is divided by. */
+/** The label of etcd, the baseline for all ratios. */
 export const BASELINE = 'etcd'
 
-/** This checkout with its default settings, which is in every duel. */
+/** This checkout with its default settings. It takes part in every duel. */
 export const THIS_CHECKOUT: Contestant = Object.freeze({ label: 'balsa' })
 
 /**
- * Parses `[LABEL=]DIRECTORY [VARIABLE=value]... [--node-flag]...` for commander, and appends it to the earlier ones.
+ * Parses `[LABEL=]DIRECTORY [VARIABLE=value]... [--node-flag]...` for commander, and appends the result to
+ * `previous`.
  * @throws InvalidArgumentError
  */
 export function addContestant(text: string, earlier: readonly Contestant[] = []): Contestant[] {

@@ -22,7 +22,7 @@ export type DuelPart = (typeof DUEL_PARTS)[number]
 export interface DuelOptions {
   readonly parts: readonly DuelPart[]
   readonly roles: readonly Role[]
-  /** All but etcd. */
+  /** All contestants except etcd. */
   readonly contestants: readonly Contestant[]
   /** The minimum age of a cluster at its first cold call. */
   readonly wait: number
@@ -50,16 +50,17 @@ const AT = Object.freeze({ leader: 'at the leader', follower: 'at a follower' })
 const IN_FLIGHT = 64
 const CONNECTIONS = 8
 const LOAD_KEYS = 100
-/** The fewest keys among which `unaryRun` finds a full range. */
+/** The minimum number of keys for `unaryRun` to find a full range. */
 const LIST_KEYS = 10_000
 const LIST_BYTES = 500_000
-/** Idle CPU is measured over this much of the end of the wait. */
+/** Idle CPU is measured over this period at the end of the wait. */
 const IDLE_MS = 10_000
 
 /**
- * Measures etcd and builds of Balsa in turns through etcd's API, so that the machine's noise hits all alike. Every
- * contestant has one cluster per role, because calls at a follower would warm the leader's code, and vice versa.
- * @throws if a cluster fails or the signal is aborted; `scores` keeps what was measured until then
+ * Measures etcd and builds of Balsa alternately through etcd's API, so that machine noise affects all of them
+ * equally. Every contestant has one cluster per role, because calls to a follower would warm up the leader's code,
+ * and vice versa.
+ * @throws if a cluster fails or the signal is aborted; `scores` keeps the results so far
  */
 export async function duel(
   options: DuelOptions,
@@ -81,13 +82,13 @@ export async function duel(
   }
 }
 
-/** The items, starting with another one in each round. */
+/** Rotates the items so that each round starts with a different one. */
 export function rotated<T>(items: readonly T[], round: number): T[] {
   const first = round % items.length
   return [...items.slice(first), ...items.slice(0, first)]
 }
 
-/** Starts one cluster at a time: a node's warm-up has a time limit, so it does less on a busy machine. */
+/** Starts one cluster at a time, because a node's warm-up is time-limited and gets less done on a busy machine. */
 async function startAll(context: Context, systems: System[]): Promise<Target[]> {
   const targets: Target[] = []
   for (const [round, role] of context.roles.entries()) {
@@ -142,7 +143,7 @@ async function measure(context: Context, all: readonly Target[]): Promise<void> 
   }
 }
 
-/** Measures what the nodes use while nobody calls them, at the same age for every contestant. */
+/** Measures the resource usage of idle nodes, at the same cluster age for every contestant. */
 async function measureIdle(context: Context, { label, system, startedAt }: Target): Promise<void> {
   const { scores, wait } = context
   const due = startedAt + wait * 1000
@@ -150,7 +151,7 @@ async function measureIdle(context: Context, { label, system, startedAt }: Targe
   const first = meanUsageOf(system)
   await sleepUntil(context, due)
   const last = meanUsageOf(system)
-  // The other clusters took longer to start than the wait, so this one is too old to compare.
+  // Starting the other clusters took longer than the wait, so this one is too old to compare.
   if (last.at - first.at < 1000) return
   const percent = ((last.cpuMs - first.cpuMs) / (last.at - first.at)) * 100
   scores.add(`CPU time per node, until ${wait} s after start (ms)`, label, last.cpuMs)
@@ -164,7 +165,7 @@ interface NodeUsage {
   readonly ownBytes: number
 }
 
-/** The figures are NaN without /proc. */
+/** The values are NaN if /proc is unavailable. */
 function meanUsageOf(system: System): NodeUsage {
   const usages = system.members().map(({ pid }) => usageOf(pid))
   const mean = (figures: number[]): number => figures.reduce((sum, each) => sum + each) / figures.length
@@ -175,7 +176,9 @@ function meanUsageOf(system: System): NodeUsage {
   }
 }
 
-/** Times single calls of a widely used etcd client, each after a pause, following `untimed` calls of each kind. */
+/**
+ * Times individual calls from a popular etcd client, each after a pause. First makes `untimed` calls of each kind.
+ */
 async function measureQuiet(
   context: Context,
   targets: readonly Target[],
@@ -204,7 +207,7 @@ async function measureQuiet(
     for (let round = 0; round < rounds; round++) {
       for (const op of ops) {
         for (const { client, times } of rotated(callers, round)) {
-          // The pause is random so that the calls do not fall into step with heartbeats.
+          // The pause is random so that the calls do not synchronize with heartbeats.
           await sleep(15 + Math.random() * 20, undefined, { signal })
           const began = performance.now()
           await calls[op](client)
@@ -221,7 +224,7 @@ async function measureQuiet(
   }
 }
 
-/** Scores alternating runs of h2load: the leader's CPU time per call for ranges, otherwise the rate. */
+/** Scores alternating h2load runs: the leader's CPU time per call for ranges, and throughput otherwise. */
 async function measureLoad(
   context: Context,
   targets: readonly Target[],
@@ -242,7 +245,7 @@ async function measureLoad(
         connections: Math.min(CONNECTIONS, inFlight),
         member: target.member,
       })
-      // An election can also make the run fail, which is no reason to end the duel.
+      // An election can also make the run fail, which should not abort the duel.
       await Promise.allSettled([running])
       signal.throwIfAborted()
       if (await leaderChanged(context, target, `during a run of "${row}"; discarded`))

@@ -9,7 +9,7 @@ import { methodsOf, UnaryClient } from './unary.ts'
 
 const PEER_PORT_OFFSET = 50
 
-/** etcd's own defaults, written out because Balsa's are held to be equal to them. Milliseconds. */
+/** etcd's defaults in milliseconds, spelled out because Balsa's defaults are meant to match them. */
 const TIMING = ['--heartbeat-interval', '100', '--election-timeout', '1000']
 
 interface Status {
@@ -23,8 +23,8 @@ interface Answer {
 }
 
 /**
- * etcd members on loopback with etcd's defaults: fsync on, data and logs in `dir`.
- * @param flags more flags for each member, which win over the defaults
+ * Starts etcd members on loopback with default settings (fsync on), with their data and logs in `dir`.
+ * @param flags extra flags for each member, which override the defaults
  */
 export async function startEtcd(
   dir: string,
@@ -56,7 +56,7 @@ class EtcdCluster implements System {
   readonly get: System['get']
   readonly range: System['range']
   readonly #kv = methodsOf('etcd/rpc.proto', 'etcdserverpb.KV')
-  /** The ids of members are larger than the numbers of JavaScript. */
+  /** Member ids are too large for JavaScript numbers. */
   readonly #maintenance = methodsOf('etcd/rpc.proto', 'etcdserverpb.Maintenance', String)
   readonly #members: readonly EtcdMember[]
 
@@ -177,7 +177,7 @@ class EtcdMember {
     const log = openSync(this.#log, 'a')
     const child = spawn(this.#command[0]!, this.#command.slice(1), { stdio: ['ignore', log, log] })
     closeSync(log)
-    // It does not outlive this process.
+    // Make sure that the member does not outlive this process.
     const end = (): void => void child.kill('SIGKILL')
     process.once('exit', end)
     child.once('exit', () => process.off('exit', end))

@@ -2,22 +2,22 @@ import { silence, type Acknowledgement } from '../silence.ts'
 import { type System, keyName } from './system.ts'
 import { UnaryClient } from './unary.ts'
 
-/** One put a ten-milliseconds, whether or not the ones before it are answered. */
+/** The interval between puts, regardless of whether earlier ones have completed. */
 const EVERY_MS = 10
-/** Before the harm, so that there is a last acknowledgement. */
+/** How long the load runs before the fault, so that at least one put is acknowledged. */
 const BEFORE_MS = 1000
-/** Service is back when so many puts that began after the harm are acknowledged. */
+/** Service has resumed once this many puts that started after the fault are acknowledged. */
 const AFTERWARDS = 100
 const LIMIT_MS = 60_000
 
-/** What can be done to a leader: kill -9, or have it hand over to another member. */
+/** The faults to inject at the leader: kill -9, or a leadership transfer. */
 export const HARMS = Object.freeze(['kill', 'transfer'] as const)
 export type Harm = (typeof HARMS)[number]
 
 /**
- * Does something to the leader under an open loop of puts, and measures the silence, in milliseconds. Then waits until all
- * members are well again. The puts go to the two others by turns, each of which passes them on, so that what is measured is
- * the cluster, not how fast a client finds another node.
+ * Injects a fault at the leader under an open loop of puts and returns the downtime in milliseconds, once all members
+ * have recovered. The puts alternate between the other two members, which forward them, so that the result reflects
+ * the cluster and not how quickly a client fails over.
  */
 export async function silenceOf(harm: Harm, system: System, valueBytes: number): Promise<number> {
   const leader = await system.leader()
@@ -33,7 +33,7 @@ export async function silenceOf(harm: Harm, system: System, valueBytes: number):
     acknowledgements.push({ began, ended: performance.now() })
     if (began > loop.faultAt) loop.putsAfterFault++
   }
-  // A put that fails is no service: that is all there is to say about it.
+  // A failed put simply counts as downtime.
   const timer = setInterval(() => void put().catch(() => undefined), EVERY_MS)
   try {
     await pause(BEFORE_MS)

@@ -3,22 +3,22 @@ import { readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { percentileOf } from '../statistics.ts'
 
-/** What one h2load says at its end. */
+/** The summary that h2load prints when it finishes. */
 export interface Summary {
   readonly succeeded: number
-  /** Failed, errored, timed out, or answered with another status than 2xx. */
+  /** Requests that failed, errored, timed out, or returned a status other than 2xx. */
   readonly errors: number
-  /** Bytes of answers' bodies. */
+  /** The total size of the response bodies. */
   readonly dataBytes: number
 }
 
-/** One answer, as h2load's log file has it. */
+/** A response as recorded in h2load's log file. */
 export interface LoggedAnswer {
   readonly status: number
   readonly microseconds: number
 }
 
-/** What a run of unary calls gave. Latencies in milliseconds. */
+/** The result of a run of unary calls. Latencies are in milliseconds. */
 export interface UnaryResult {
   readonly opsPerSecond: number
   readonly p50: number
@@ -35,18 +35,18 @@ export interface UnaryLoad {
   readonly address: string
   /** Such as /balsa.v1.Kv/Put. */
   readonly path: string
-  /** The serialized request of each process: h2load sends one body over and over. */
+  /** One serialized request per process, because h2load sends the same body repeatedly. */
   readonly messages: readonly Uint8Array[]
-  /** Over all processes. At least as many as there are messages. */
+  /** The total across all processes. Must be at least the number of messages. */
   readonly inFlight: number
-  /** Per process, each with an equal share of its calls in flight. One by default. */
+  /** Connections per process, which share its concurrent calls equally. Defaults to 1. */
   readonly connections?: number | undefined
   readonly seconds: number
-  /** For bodies and logs. */
+  /** The directory for request bodies and logs. */
   readonly dir: string
 }
 
-/** A message as gRPC sends it over HTTP/2: not compressed, its length, itself. */
+/** Frames a message for gRPC: the compression flag (off), the length, and the message. */
 export function grpcFrame(message: Uint8Array): Buffer {
   const frame = Buffer.alloc(5 + message.length)
   frame.writeUInt32BE(message.length, 1)
@@ -54,14 +54,17 @@ export function grpcFrame(message: Uint8Array): Buffer {
   return frame
 }
 
-/** From what h2load prints. @throws Error where it is not that */
+/**
+ * Parses h2load's output.
+ * @throws Error if the format is unexpected
+ */
 export function parseSummary(printed: string): Summary {
   const requests =
     /^requests: .* (\d+) done, (\d+) succeeded, (\d+) failed, (\d+) errored, (\d+) timeout$/m.exec(printed)
   const codes = /^status codes: (\d+) 2xx, (\d+) 3xx, (\d+) 4xx, (\d+) 5xx$/m.exec(printed)
   const data = /^traffic: .*\((\d+)\) data$/m.exec(printed)
   if (!requests || !codes || !data) throw new Error(`unexpected output from h2load:\n${printed}`)
-  // h2load counts a request under several of them, so that their sum may be too high, but never too low.
+  // h2load may count a request in several categories, so their sum can be too high but never too low.
   const failed = Math.max(Number(requests[3]), Number(requests[4]) + Number(requests[5]))
   const otherCodes = Number(codes[2]) + Number(codes[3]) + Number(codes[4])
   return {
@@ -71,7 +74,7 @@ export function parseSummary(printed: string): Summary {
   }
 }
 
-/** From h2load's --log-file: when a request began, its status, and how long it took, a line each. */
+/** Parses h2load's --log-file, which has one line per request: start time, status, and duration. */
 export function parseLog(log: string): LoggedAnswer[] {
   const answers: LoggedAnswer[] = []
   for (const line of log.split('\n')) {
@@ -83,7 +86,7 @@ export function parseLog(log: string): LoggedAnswer[] {
   return answers
 }
 
-/** What several h2loads that ran at the same time gave together. */
+/** Merges the results of concurrent h2load processes. */
 export function merge(
   summaries: readonly Summary[],
   answers: readonly LoggedAnswer[],
@@ -108,11 +111,11 @@ export function merge(
   }
 }
 
-/** Runs one h2load for each message, all at the same time. */
+/** Runs one h2load process per message, concurrently. */
 export async function unaryLoad(load: UnaryLoad): Promise<UnaryResult> {
   const each = load.messages.length
   const runs = load.messages.map((message, i) => {
-    // What does not divide evenly goes to the first ones.
+    // The remainder goes to the first processes.
     const inFlight = Math.floor(load.inFlight / each) + (i < load.inFlight % each ? 1 : 0)
     return runOne(load, message, inFlight, join(load.dir, `h2load-${i}`))
   })

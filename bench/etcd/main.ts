@@ -108,7 +108,7 @@ const program = new Command('npm run bench -- etcd')
 
 await program.parseAsync()
 
-/** The settings of the duel, or undefined if it was not requested. */
+/** Returns the duel's settings, or undefined if it was not requested. */
 function duelOf(options: Options): DuelOptions | undefined {
   const { duel: parts = true, contestant = [], roles } = options
   if (options.duel === undefined && contestant.length === 0) return undefined
@@ -151,7 +151,7 @@ async function main(options: Options, duelOptions: DuelOptions | undefined): Pro
     if (scores) await duel(duelOptions, scores, interruption.signal, say)
     if (!scores || isGiven('parts')) await measure(options, results, interruption.signal)
   } catch (error) {
-    // What was measured until then is printed, and both clusters have ended.
+    // Both clusters have stopped. The results so far are still printed.
     if (!interruption.signal.aborted) {
       say(`aborted: ${error instanceof Error ? error.message : String(error)}`)
       process.exitCode = 1
@@ -213,7 +213,7 @@ async function measure(options: Options, results: Results, signal: AbortSignal):
   })
 }
 
-/** A fresh cluster of each, filled alike, on the same file system. */
+/** Runs `use` with a fresh cluster of each system, filled identically and on the same file system. */
 async function withBoth(
   options: Options,
   use: (etcd: System, balsa: BalsaCluster, dir: string) => Promise<void>,
@@ -253,7 +253,7 @@ async function measurePair(
   }
   for (const op of options.ops) {
     for (const inFlight of options.inFlight) {
-      // (b) is measured against etcd's figure of (a), so etcd has its turn in any case.
+      // (b) is compared with etcd's result from (a), so etcd always runs.
       await turn(() => unaryRun(etcd, op, inFlight, pair, wanted))
       if (options.parts.includes('a')) await turn(() => unaryRun(balsa, op, inFlight, pair, wanted))
       if (options.parts.includes('b')) await turn(() => libraryRun(balsa, op, inFlight, pair, wanted))

@@ -7,7 +7,7 @@ import { unaryLoad, type UnaryResult } from './h2load.ts'
 import { RANGE_KEYS } from '../workload.ts'
 import { keyName, type Member, type System } from './system.ts'
 
-/** What one system did at one number in flight, and what its leader used for it. */
+/** One system's results at one concurrency level, including its leader's resource usage. */
 export interface Run {
   readonly pair: number
   readonly system: string
@@ -20,11 +20,11 @@ export interface Run {
   readonly p95: number
   readonly p99: number
   readonly errors: number
-  /** User and system time of the leader's process, in microseconds for each acknowledged operation. */
+  /** The leader's user and system CPU time, in microseconds per acknowledged operation. */
   readonly leaderCpuUs: number | undefined
-  /** What the leader's process held at the end, in bytes. */
+  /** The leader's resident set size at the end, in bytes. */
   readonly leaderRssBytes: number | undefined
-  /** The same without the program and mapped files. */
+  /** The same, excluding the executable and mapped files. */
   readonly leaderOwnBytes: number | undefined
 }
 
@@ -34,11 +34,11 @@ export interface RunOptions {
   readonly warmUp: number
   readonly seconds: number
   readonly dir: string
-  /** How many h2load processes, of one key each. */
+  /** The number of h2load processes. Each uses one key. */
   readonly processes: number
-  /** Per h2load process. One by default. */
+  /** Connections per h2load process. Defaults to 1. */
   readonly connections?: number
-  /** The node that h2load calls. The leader by default. */
+  /** The node that h2load calls. Defaults to the leader. */
   readonly member?: Member
 }
 
@@ -46,7 +46,10 @@ export type Op = 'put' | 'get' | 'range'
 
 type Measured = Omit<UnaryResult, 'p999' | 'dataBytes'>
 
-/** Runs h2load against one node. @throws Error where the answers do not add up */
+/**
+ * Runs h2load against one node.
+ * @throws Error if the responses are inconsistent
+ */
 export async function unaryRun(
   system: System,
   op: Op,
@@ -70,7 +73,7 @@ export async function unaryRun(
   if (options.warmUp > 0) await unaryLoad({ ...load, seconds: options.warmUp })
   return observed(system, { pair, op, inFlight, load: 'unary' }, async () => {
     const result = await unaryLoad({ ...load, seconds: options.seconds })
-    // An answer that only says what went wrong is 200 for HTTP, and has no body.
+    // A gRPC error has HTTP status 200 and no body.
     const values = { put: 0, get: 1, range: RANGE_KEYS }[op]
     if (result.dataBytes < result.acknowledged * values * options.valueBytes) {
       throw new Error(`${system.name} returned incomplete responses to ${op} requests`)
@@ -89,8 +92,9 @@ function requestOf(system: System, op: Op, { keys, valueBytes }: RunOptions): ob
 }
 
 /**
- * All keys whose numbers begin with the same digits: at least 1,111, and not many more. etcd counts the keys of the whole range
- * for each answer, whatever the limit is, so an open end would make it slower with every key.
+ * Picks a range of all keys whose numbers share their leading digits: at least 1,111 keys, and not many more. etcd
+ * counts every key in the range for each response, regardless of the limit, so an open-ended range would slow it down
+ * as keys are added.
  */
 function anyRange(keys: number): { from: Buffer; to: Buffer } {
   const digits = Math.max(1, Math.floor(Math.log10(keys)) - 3)
@@ -101,7 +105,10 @@ function anyRange(keys: number): { from: Buffer; to: Buffer } {
   return { from: keyName(number), to }
 }
 
-/** Runs the client library's closed loop, keys chosen uniformly. @throws Error where the answers do not add up */
+/**
+ * Runs a closed loop through the client library, with uniformly chosen keys.
+ * @throws Error if the responses are inconsistent
+ */
 export async function libraryRun(
   system: BalsaCluster,
   op: Op,
@@ -125,7 +132,7 @@ export async function libraryRun(
   if (options.warmUp > 0) {
     await closedLoop({ op, inFlight, warmUpMs: 0, measureMs: options.warmUp * 1000, run })
   }
-  // Awaited here: the client is closed when this function ends.
+  // Must be awaited here, because the client is closed when this function returns.
   return await observed(system, { pair, op, inFlight, load: 'library' }, () =>
     closedLoop({ op, inFlight, warmUpMs: 0, measureMs: options.seconds * 1000, run }),
   )
@@ -143,7 +150,7 @@ async function observed(
   const after = usageOf(leader.pid)
   const grown = (await system.revision()) - revision
   if (acknowledged === 0) throw new Error(`${system.name} acknowledged nothing (${errors} errors)`)
-  // What was under way at the end may have been applied, but is not counted: so many at most, and no more.
+  // Puts that were in flight at the end may have been applied without being counted.
   const most = what.op === 'put' ? acknowledged + errors + what.inFlight : 0
   if (grown < (what.op === 'put' ? acknowledged : 0) || grown > most) {
     throw new Error(`${system.name}: ${acknowledged} ${what.op}s acknowledged, but the revision grew by ${grown}`)
@@ -159,7 +166,7 @@ async function observed(
   }
 }
 
-/** The revision when nothing grows it any more: what a warm-up left under way is still applied after its end. */
+/** Returns the revision once it stops changing. Puts from the warm-up may still be applied after it ends. */
 async function settledRevision(system: System): Promise<number> {
   for (let before = await system.revision(); ;) {
     await new Promise((resolve) => setTimeout(resolve, 200))
@@ -169,7 +176,7 @@ async function settledRevision(system: System): Promise<number> {
   }
 }
 
-/** The system that was measured last has its background work done before the other's turn. */
+/** Waits for background work to finish, so that it does not affect the next system's run. */
 export async function settle(systems: readonly System[]): Promise<void> {
   await untilQuiet(
     systems.flatMap((system) => system.members().map(({ pid }) => pid)),

@@ -1,13 +1,13 @@
 import { execFileSync } from 'node:child_process'
 import { statfs } from 'node:fs/promises'
 
-/** What has to be there, and the Debian package that it comes with. $ETCD can name another etcd. */
+/** The required programs and their Debian packages. Set $ETCD to use a different etcd binary. */
 export const PROGRAMS = Object.freeze({
   etcd: { file: process.env.ETCD ?? 'etcd', debian: 'etcd-server' },
   h2load: { file: 'h2load', debian: 'nghttp2-client' },
 })
 
-/** statfs(2)'s numbers of file systems in memory. */
+/** The statfs(2) type numbers of in-memory file systems. */
 const IN_MEMORY = Object.freeze(
   new Map([
     [0x01021994, 'tmpfs'],
@@ -15,7 +15,10 @@ const IN_MEMORY = Object.freeze(
   ]),
 )
 
-/** Why the comparison cannot be run here and what to do about it, in words; undefined where it can. @param dir for data */
+/**
+ * Returns a message that explains why the comparison cannot run and how to fix it, or undefined if it can run.
+ * @param dir the data directory
+ */
 export async function missing(
   dir: string,
   programs: readonly (keyof typeof PROGRAMS)[] = ['etcd', 'h2load'],
@@ -24,7 +27,7 @@ export async function missing(
   return absent.length > 0 ? installation(absent) : inMemory(dir)
 }
 
-/** What to install, in words. */
+/** Returns instructions for installing the missing programs. */
 export function installation(absent: readonly (keyof typeof PROGRAMS)[]): string {
   const command = `sudo apt-get install ${absent.map((program) => PROGRAMS[program].debian).join(' ')}`
   const service = absent.includes('etcd')

@@ -6,12 +6,12 @@ import { percentileOf } from '../statistics.ts'
 import { keyName, type Member, type System } from './system.ts'
 import { methodsOf, UnaryClient } from './unary.ts'
 
-/** The times of single calls on a cluster that does nothing else, and the memory it needs. */
+/** The latencies of individual calls on an otherwise idle cluster, and its memory usage. */
 export interface QuietResult {
   readonly system: string
-  /** By the name of the call and the role of the member, in milliseconds. */
+  /** Latencies in milliseconds, keyed by the member's role and the name of the call. */
   readonly calls: Readonly<Record<string, { readonly median: number; readonly p95: number }>>
-  /** The leader's own memory, right after the keys were written. */
+  /** The leader's memory excluding mapped files, right after the keys were written. */
   readonly leaderBytes: number
 }
 
@@ -26,13 +26,16 @@ const leases = methodsOf('etcd/rpc.proto', 'etcdserverpb.Lease', String)
 const { Watch } = methodsOf('etcd/rpc.proto', 'etcdserverpb.Watch')
 const locks = methodsOf('etcd/lock.proto', 'v3lockpb.Lock')
 
-/** The leader's own memory now, without the program and mapped files. */
+/** Returns the leader's current memory usage, excluding the executable and mapped files. */
 export async function leaderBytesOf(system: System): Promise<number> {
   const usage = usageOf((await system.leader()).pid)
   return usage === undefined ? 0 : usage.rssBytes - usage.fileBytes
 }
 
-/** One call at a time with a pause before it, by etcd's API: at each member in turn, then at one that has just become the leader. */
+/**
+ * Times one call at a time through etcd's API, each after a pause: at each member in turn, then at a newly elected
+ * leader.
+ */
 export async function measureQuiet(system: System): Promise<Omit<QuietResult, 'leaderBytes'>> {
   const times = new Map<string, number[]>()
   const members = system.members()
@@ -76,7 +79,7 @@ async function callMember(
     note(name, performance.now() - began)
     return answer
   }
-  // The other member has the write first, and its acknowledgement may come after the event.
+  // The write goes through the other member, so its acknowledgment may arrive after the event.
   const timeEvent = async (name: string): Promise<void> => {
     const { header } = await writer.call<{ header: { revision: number } }>(kv.Put!, { key: KEY, value: KEY })
     const acknowledged = performance.now()
@@ -110,12 +113,12 @@ async function callMember(
   await Promise.all(trickle.map((due) => due.then(() => timeEvent('the same at 100 puts a second'))))
 }
 
-/** As people and controllers ask: after a while, at no steady rate. */
+/** Mimics people and controllers, which send requests at irregular intervals. */
 function pause(): Promise<void> {
   return sleep(20 + Math.random() * 130)
 }
 
-/** Watches the key at one member, and knows when each revision came. */
+/** Watches the key on one member and records when each revision arrives. */
 class Watcher implements Disposable {
   readonly begun: Promise<void>
   readonly #client: Client
@@ -142,7 +145,7 @@ class Watcher implements Disposable {
     this.#stream.write({ createRequest: { key: KEY } })
   }
 
-  /** Resolves to the time at which the event of this revision came. */
+  /** Resolves to the arrival time of the event with this revision. */
   async seen(revision: number): Promise<number> {
     while (!this.#came.has(revision)) await once(this.#changes, 'change')
     return this.#came.get(revision)!

@@ -6,19 +6,19 @@ import type { Harm } from './gap.ts'
 import type { Run } from './pairs.ts'
 import type { QuietResult } from './quiet.ts'
 
-/** Balsa's throughput in etcd's, over the pairs. */
+/** The ratio of Balsa's throughput to etcd's, across all pairs. */
 export interface Ratio extends Spread {
   readonly load: Run['load']
   readonly op: string
   readonly inFlight: number
 }
 
-/** The times without service of each system, in milliseconds, in the order they were measured. */
+/** Each system's downtimes in milliseconds, in the order they were measured. */
 export type Silences = Readonly<Record<string, readonly number[]>>
 
 /**
- * Unary: each pair's run of Balsa in the run of etcd beside it. Library: each run of Balsa in the best that etcd did
- * unary at the same number in flight in any pair.
+ * For unary load, divides each Balsa run by the etcd run of the same pair. For library load, divides it by etcd's
+ * best unary run at the same concurrency in any pair.
  */
 export function ratiosOf(runs: readonly Run[]): Ratio[] {
   const ratios: Ratio[] = []
@@ -39,14 +39,14 @@ export function ratiosOf(runs: readonly Run[]): Ratio[] {
   return ratios
 }
 
-/** Each combination of operation and number in flight once, in the order they were measured. */
+/** Returns the distinct combinations of operation and concurrency, in the order they were measured. */
 function kindsOf(runs: readonly Run[]): [string, number][] {
   const kinds = new Map<string, [string, number]>()
   for (const { op, inFlight } of runs) kinds.set(`${op} ${inFlight}`, [op, inFlight])
   return [...kinds.values()]
 }
 
-/** The ratios, one row each: what the comparison is about. */
+/** Formats the ratios, which are the main result of the comparison. */
 export function ratioTable(ratios: readonly Ratio[]): string {
   const table = newTable([
     'load on balsa',
@@ -63,7 +63,7 @@ export function ratioTable(ratios: readonly Ratio[]): string {
   return table.toString()
 }
 
-/** Medians over the pairs, one row for each system, load, operation and number in flight. */
+/** Formats the medians across pairs, with one row per system, load, operation, and concurrency. */
 export function runTable(runs: readonly Run[]): string {
   const table = newTable(
     ['system', 'load', 'operation', 'in flight', 'ops/s', 'p50 ms', 'p99 ms', 'errors'].concat(
@@ -94,7 +94,7 @@ export function runTable(runs: readonly Run[]): string {
   return table.toString()
 }
 
-/** Throughput over the number in flight, medians of the pairs, as one SVG: a plot for each operation, one below another. */
+/** Plots median throughput against concurrency as one SVG, with one plot per operation, stacked vertically. */
 export function throughputPlot(runs: readonly Run[]): string {
   const ops = [...new Set(runs.map(({ op }) => op))]
   const plots = ops.map((op) => {
@@ -120,7 +120,7 @@ function nameOf({ system, load }: Run): string {
   return `${system}, ${load}`
 }
 
-/** Time without service, one row for each system. */
+/** Formats the downtimes, with one row per system. */
 export function silenceTable(harm: Harm, silences: Silences): string {
   const table = newTable([`downtime: ${harm}`, 'p50 ms', 'p99 ms', 'min', 'max', 'runs'])
   for (const [system, figures] of Object.entries(silences)) {
@@ -135,7 +135,7 @@ export function silenceTable(harm: Harm, silences: Silences): string {
   return table.toString()
 }
 
-/** Watchers, one row for each system: medians over the pairs. */
+/** Formats the watch results as medians across pairs, with one row per system. */
 export function watchTable(results: readonly WatchBenchResult[]): string {
   const figures = (each: WatchBenchResult): number[] => [
     ...[each.eventsPerSecond, each.lagP50, each.lagP99],
@@ -158,7 +158,7 @@ export function watchTable(results: readonly WatchBenchResult[]): string {
   return table.toString()
 }
 
-/** Single calls on a quiet cluster, one row each, and the leader's memory. Medians over the pairs. */
+/** Formats the quiet-cluster results as medians across pairs: one row per call, then the leader's memory. */
 export function quietTable(results: readonly QuietResult[]): string {
   const systems = [...new Set(results.map(({ system }) => system))]
   const table = newTable(['quiet cluster', ...systems.flatMap((system) => [system, 'p95'])])

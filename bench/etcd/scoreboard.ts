@@ -1,12 +1,12 @@
 import { readable, spreadOf, type Spread } from '../statistics.ts'
 
-/** A contestant's figures in one row. */
+/** A contestant's results in one row. */
 export interface Score extends Spread {
   /** The median divided by that of the first contestant; undefined if that is missing or zero. */
   readonly ratio: number | undefined
 }
 
-/** The results of the duel: figures by row and contestant, and warnings about their validity. */
+/** The results of the duel by row and contestant, and warnings about their validity. */
 export class Scoreboard {
   readonly #labels: readonly string[]
   readonly #rows = new Map<string, Map<string, number[]>>()
@@ -17,7 +17,7 @@ export class Scoreboard {
     this.#labels = labels
   }
 
-  /** Adds figures to a cell. NaN stands for a figure that could not be measured. */
+  /** Adds values to a cell. NaN means that a value could not be measured. */
   add(row: string, label: string, ...figures: number[]): void {
     const cells = this.#rows.get(row) ?? new Map<string, number[]>()
     cells.set(label, [...(cells.get(label) ?? []), ...figures.filter(Number.isFinite)])
@@ -29,7 +29,7 @@ export class Scoreboard {
     this.#warnings.push(warning)
   }
 
-  /** The scores by row and contestant. Cells without figures are left out. */
+  /** Returns the scores by row and contestant, omitting empty cells. */
   toJSON(): { rows: Record<string, Record<string, Score>>; warnings: readonly string[] } {
     const rows: Record<string, Record<string, Score>> = {}
     for (const [row, cells] of this.#rows) {
@@ -47,7 +47,7 @@ export class Scoreboard {
     return { rows, warnings: this.#warnings }
   }
 
-  /** A table of the medians, with the ratios in parentheses, followed by the warnings. */
+  /** Formats a table of the medians, with the ratios in parentheses, followed by the warnings. */
   toMarkdown(): string {
     const { rows, warnings } = this.toJSON()
     const [baseline, ...others] = this.#labels

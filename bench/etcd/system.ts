@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto'
 import type { UnaryMethod } from './unary.ts'
 
-/** One member of a cluster, as it runs now. */
+/** A cluster member and its current process. */
 export interface Member {
   readonly id: string
-  /** Where clients reach it: host:port. */
+  /** The client address, as host:port. */
   readonly address: string
   readonly pid: number
 }
@@ -14,51 +14,50 @@ export type Launcher = (id: string, command: readonly string[]) => readonly stri
 
 export type Api = 'balsa' | 'etcd'
 
-/** What is compared: three nodes on this machine, which the same requests are put to. */
+/** A system under comparison: three local nodes. Both systems receive the same requests. */
 export interface System extends AsyncDisposable {
   readonly name: string
-  /** The API that it is asked by. Balsa has both. */
+  /** The API used to call it. Balsa supports both. */
   readonly api: Api
-  /** Key and value are fields 1 and 2 of a put, and the key field 1 of a get, in both systems. */
+  /** In both systems, the key and value are fields 1 and 2 of a put, and the key is field 1 of a get. */
   readonly put: UnaryMethod
   readonly get: UnaryMethod
   readonly range: UnaryMethod
-  /** The revision in the answer to a put. */
+  /** Extracts the revision from a put response. */
   readonly revisionOf: (answer: object) => number
-  /** The request for so many entries of the keys from `from` on and before `to`. */
+  /** Builds a request for up to `limit` entries with keys in [from, to). */
   readonly rangeOf: (from: Buffer, to: Buffer, limit: number) => object
   readonly members: () => readonly Member[]
-  /** The member that says of itself that it leads; waits for one. */
+  /** Returns the member that reports itself as leader, waiting for one if necessary. */
   readonly leader: () => Promise<Member>
-  /** The leader's Raft term; waits for a leader. */
+  /** Returns the leader's Raft term, waiting for a leader if necessary. */
   readonly term: () => Promise<number>
-  /** The store's revision, by a linearizable read of one key. It grows by one with every put. */
+  /** Returns the store's revision, using a linearizable read of one key. Every put increments it. */
   readonly revision: () => Promise<number>
-  /** Puts many keys at once. */
+  /** Puts several keys in one request. */
   readonly putMany: (pairs: readonly Pair[]) => Promise<void>
-  /** kill -9. Resolves when the process has ended. */
+  /** Sends SIGKILL and resolves when the process has exited. */
   readonly kill: (member: Member) => Promise<void>
-  /** Has the leader hand over to another member. Resolves when that one leads. */
+  /** Transfers leadership and resolves when the target has become leader. */
   readonly transfer: (from: Member, to: Member) => Promise<void>
-  /** Starts a member that was killed, on its data. */
+  /** Restarts a killed member with its existing data. */
   readonly restart: (member: Member) => Promise<void>
 }
 
-/** A key and its value. */
 export interface Pair {
   readonly key: Buffer
   readonly value: Buffer
 }
 
-/** How many puts go in one request, which is as many as etcd's default allows. */
+/** Puts per request: the maximum that etcd allows by default. */
 const BATCH = 128
 
-/** The name of one of the keys. */
+/** Returns the key with the given number. */
 export function keyName(number: number): Buffer {
   return Buffer.from(`key-${number}`)
 }
 
-/** Every key exists, with random bytes of its own, before anything is measured. */
+/** Creates every key with a random value, before any measurement. */
 export async function fill(system: System, keys: number, valueBytes: number): Promise<void> {
   let next = 0
   const filler = async (): Promise<void> => {
@@ -76,8 +75,8 @@ export async function fill(system: System, keys: number, valueBytes: number): Pr
 }
 
 /**
- * Asks again until there is an answer, however the attempts fail.
- * @throws the last attempt's error after `limitMs`
+ * Retries until `attempt` returns a value, ignoring errors.
+ * @throws the last attempt's error after `timeoutMs`
  */
 export async function eventually<T>(attempt: () => Promise<T | undefined>, limitMs = 60_000): Promise<T> {
   const deadline = performance.now() + limitMs

@@ -11,14 +11,14 @@ export class Target {
   readonly label: string
   readonly role: Role
   readonly system: System
-  /** When the cluster was ready, by `performance.now()`. */
+  /** When the cluster became ready, as a `performance.now()` timestamp. */
   readonly startedAt = performance.now()
   #leader: Member
   #term: number
 
   /** Waits until the cluster has a leader. */
   static async of(label: string, role: Role, system: System): Promise<Target> {
-    // The term is read first, so that an election between the two calls shows at the next refresh.
+    // Read the term first, so that the next refresh detects an election between the two calls.
     const term = await system.term()
     return new Target(label, role, system, term, await system.leader())
   }

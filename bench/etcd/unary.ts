@@ -2,7 +2,7 @@ import { fileURLToPath } from 'node:url'
 import { Client, credentials } from '@grpc/grpc-js'
 import { loadSync, type MethodDefinition } from '@grpc/proto-loader'
 
-/** A method of a .proto file, with the functions that write its requests and read its answers. */
+/** A method from a .proto file, with its request serializer and response deserializer. */
 export type UnaryMethod = MethodDefinition<object, object>
 
 const FOLDERS = [new URL('.', import.meta.url), new URL('../../protos', import.meta.url)].map((folder) =>
@@ -10,8 +10,9 @@ const FOLDERS = [new URL('.', import.meta.url), new URL('../../protos', import.m
 )
 
 /**
- * The methods of a service, by their names. @throws Error where the file has no such service
- * @param longs what 64-bit numbers become: text keeps those above 2^53
+ * Returns a service's methods by name.
+ * @param longs the type for 64-bit integers; String preserves values above 2^53
+ * @throws Error if the file has no such service
  */
 export function methodsOf(
   file: string,
@@ -24,19 +25,19 @@ export function methodsOf(
   return found
 }
 
-/** Unary calls to one address through grpc-js, the same for both systems. */
+/** Makes unary calls to one address through grpc-js. Used for both systems. */
 export class UnaryClient implements Disposable {
   readonly #client: Client
 
   constructor(address: string) {
-    // After a member's death it is asked again soon: grpc-js would wait for up to two minutes.
+    // Reconnect quickly after a member dies. By default, grpc-js backs off for up to two minutes.
     this.#client = new Client(address, credentials.createInsecure(), {
       'grpc.initial_reconnect_backoff_ms': 100,
       'grpc.max_reconnect_backoff_ms': 200,
     })
   }
 
-  /** @throws (rejects with) grpc-js's ServiceError */
+  /** Rejects with a grpc-js ServiceError if the call fails. */
   call<T extends object>(method: UnaryMethod, request: object, timeoutMs = 10_000): Promise<T> {
     return new Promise((resolve, reject) => {
       this.#client.makeUnaryRequest(

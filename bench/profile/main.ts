@@ -62,7 +62,7 @@ async function profile(options: Options): Promise<void> {
   }
   const dir = await mkdtemp(join(tmpdir(), 'balsa-profile-'))
   try {
-    // For the nodes: the cluster's processes inherit it, the clients' do not need it.
+    // Set only while the cluster starts, so that the nodes inherit it but the clients do not.
     const before = process.env.NODE_OPTIONS
     process.env.NODE_OPTIONS = [before, `--import ${new URL('preload.mjs', import.meta.url).href}`]
       .join(' ')
@@ -89,7 +89,10 @@ async function profile(options: Options): Promise<void> {
   }
 }
 
-/** @param begin is called when the warm-up is over @returns operations a second, while the profiler slows the leader */
+/**
+ * @param onWarmedUp called when the warm-up ends
+ * @returns operations per second, with the profiler slowing the leader down
+ */
 async function load(
   options: Options,
   cluster: BalsaCluster,

@@ -5,7 +5,7 @@ import { renameSync, writeFileSync } from 'node:fs'
 import { Session } from 'node:inspector'
 import { join } from 'node:path'
 
-/** Samples are so many microseconds apart. */
+/** The sampling interval, in microseconds. */
 const INTERVAL_US = 500
 
 const folder = process.env.PROFILES_OF_BENCH
@@ -20,11 +20,14 @@ function begin() {
   session.post('Profiler.start')
 }
 
-/** @param {Session} ended @param {string} into */
+/**
+ * @param {Session} active
+ * @param {string} dir
+ */
 function finish(ended, into) {
   ended.post('Profiler.stop', (error, result) => {
     const file = join(into, `${process.pid}.cpuprofile`)
-    // Put in place by renaming: whoever waits for it finds all of it.
+    // Rename into place, so that a reader never sees a partial file.
     writeFileSync(`${file}.tmp`, JSON.stringify(error ? { error: error.message } : result.profile))
     renameSync(`${file}.tmp`, file)
     ended.disconnect()

@@ -1,11 +1,11 @@
 import { spreadOf } from '../statistics.ts'
 
-/** What V8's profiler writes, as far as it is used here. Times in microseconds. */
+/** The parts of V8's profile format that are used here. Times are in microseconds. */
 export interface CpuProfile {
   readonly nodes: readonly ProfileNode[]
-  /** Which node was found at each sample. */
+  /** The node id of each sample. */
   readonly samples: readonly number[]
-  /** How long after the sample before. */
+  /** Each sample's time since the previous one. */
   readonly timeDeltas: readonly number[]
 }
 
@@ -14,27 +14,27 @@ interface ProfileNode {
   readonly callFrame: {
     readonly functionName: string
     readonly url: string
-    /** From 0. */
+    /** Zero-based. */
     readonly lineNumber: number
   }
 }
 
-/** A function with the time in it, without what it called. */
+/** A function and the time spent in it, excluding its callees. */
 export interface SelfTime {
   readonly name: string
-  /** The file and the line, short; empty for what V8 itself does. */
+  /** The shortened file name and line; empty for V8 internals. */
   readonly where: string
   readonly ms: number
-  /** Of the time in which the process was not idle. */
+  /** The fraction of non-idle time. */
   readonly share: number
 }
 
-/** What V8 calls the time with nothing to do: it is no part of the load. */
+/** V8's name for idle time, which is excluded. */
 const IDLE = '(idle)'
 
 /**
- * Self time by function, most first. Every sample counts as the usual time between two: where the machine is shared, the
- * longer ones are those in which the process was not let run, and not that function's doing.
+ * Returns self time by function, in descending order. Every sample counts as the median interval: on a shared
+ * machine, longer intervals mean that the process was descheduled, not that the function was slow.
  */
 export function selfTimes(profile: CpuProfile): SelfTime[] {
   const nodes = new Map(profile.nodes.map((node) => [node.id, node.callFrame]))
@@ -56,7 +56,7 @@ export function selfTimes(profile: CpuProfile): SelfTime[] {
     .map(({ name, where, samples }) => ({ name, where, ms: (samples * usual) / 1000, share: samples / busy }))
 }
 
-/** From the package's name, or from dist, on. */
+/** Strips everything before the package name or `dist`. */
 function shortUrl(url: string): string {
   const from = ['/node_modules/', '/dist/'].map((part) => url.lastIndexOf(part)).find((at) => at >= 0)
   return from === undefined ? url : url.slice(from + 1).replace(/^node_modules\//, '')
