@@ -3,34 +3,34 @@ import { readable } from './messages.ts'
 import type { Fields, Request, Situation } from './requests.ts'
 import { Store } from './store.ts'
 
-/** What the stores do not agree on. */
+/** A disagreement between the two stores. */
 export interface Difference {
-  /** The request; or the watch, of which the answers are what it told. */
+  /** The request, or the watch whose events differ. */
   readonly of: Request | string
   readonly etcd: unknown
   readonly balsa: unknown
-  /** After the request. */
+  /** The state after the request. */
   readonly situation: Situation
 }
 
 export interface ComparisonOptions {
   readonly largeValues?: boolean
-  /** Whether a difference is to be passed over. */
+  /** Whether to ignore a difference. */
   readonly isKnown?: (difference: Difference) => boolean
 }
 
-/** Asks two new stores the same. */
+/** Sends the same requests to two fresh stores. */
 export class Comparison implements Disposable {
-  /** Everything that was asked. */
+  /** All requests sent so far. */
   readonly asked: Request[] = []
-  /** The first store's, by its answers. */
+  /** The first store's state, derived from its responses. */
   situation: Situation
   readonly #stores: readonly Store[]
   readonly #isKnown: (difference: Difference) => boolean
-  /** The highest revision at which a watch begins. */
+  /** The highest start revision of any watch. */
   #awaited = 0
 
-  /** @param addresses etcd's, and Balsa's */
+  /** @param addresses etcd's address, then Balsa's */
   constructor(
     addresses: readonly [string, string],
     { largeValues = false, isKnown = () => false }: ComparisonOptions = {},
@@ -40,23 +40,24 @@ export class Comparison implements Disposable {
     this.#isKnown = isKnown
   }
 
-  /** Asks both. */
+  /** Sends a request to both stores. */
   async ask(request: Request): Promise<Difference | undefined> {
-    // Watches read previous values when they tell, and tell in their own time.
+    // Watches deliver events asynchronously, and read previous values only at delivery.
     if (request.method === 'KV.Compact' || 'cancel_request' in request.fields) {
       const difference = await this.settle()
       if (difference !== undefined) return difference
     }
     const difference = await this.#ask(request)
     const { start_revision: start = Infinity } = beginning(request)
-    // Its id is free again once it has heard that this is too late.
+    // Its id is freed once the watch learns that its start revision is compacted.
     const isTooLate = start > 0 && start < (this.situation.compactions.at(-1) ?? 0)
     return difference ?? (isTooLate ? this.settle() : undefined)
   }
 
-  /** Waits until all watches have told everything, and compares that. */
+  /** Waits until all watches have delivered their events, and compares them. */
   async settle(): Promise<Difference | undefined> {
-    // A new revision: words of progress that say it are not older than the watches, and no watch waits for its beginning.
+    // Create a new revision, so that progress notifications for it cannot predate the watches and no watch is still
+    // waiting for its start revision.
     do {
       const difference = await this.#ask({ method: 'KV.Put', fields: { key: '~' } })
       if (difference !== undefined) return difference
@@ -103,7 +104,7 @@ function beginning({ fields }: Request): { readonly start_revision?: number } {
 
 function situationAfter({ method, fields }: Request, answer: Fields, before: Situation): Situation {
   const { header } = answer as { readonly header?: { readonly revision?: string } }
-  // It was refused, or is a word to a stream.
+  // The request was refused, or was a message on a stream.
   if (header === undefined) return before
   const revision = Number(header.revision ?? before.revision)
   const others = before.leases.filter((lease) => lease !== fields.ID)
@@ -114,12 +115,12 @@ function situationAfter({ method, fields }: Request, answer: Fields, before: Sit
   return method === 'Lease.LeaseRevoke' ? { ...after, leases: others } : after
 }
 
-/** A request in one line. */
+/** Formats a request as one line. */
 export function toldRequest({ method, fields, stream }: Request): string {
   return `${method}${stream === undefined ? '' : ` on stream ${stream}`} ${readable(fields)}`
 }
 
-/** A difference in some lines. */
+/** Formats a difference as a few lines. */
 export function toldDifference({ of, etcd, balsa }: Difference): string {
   const what = typeof of === 'string' ? of : toldRequest(of)
   return [what, `  etcd:  ${readable(etcd)}`, `  Balsa: ${readable(balsa)}`].join('\n')

@@ -3,13 +3,16 @@ import type { Difference } from './comparison.ts'
 import { readable } from './messages.ts'
 import type { Fields, Request } from './requests.ts'
 
-/** A difference that is known, with the reason why it is there. */
+/** A known difference and the reason for it. */
 export interface Known {
   readonly name: string
   readonly reason: string
-  /** Requests to new stores. The last one shows it. */
+  /** Requests to send to fresh stores. The last one shows the difference. */
   readonly example: readonly Request[]
-  /** Whether a difference is this one. Not there: `requests.ts` avoids it, because the stores would not be equal afterwards. */
+  /**
+   * Whether a difference matches this one. Absent if `requests.ts` avoids it because the stores would diverge
+   * afterward.
+   */
   readonly explains?: (difference: Difference) => boolean
 }
 
@@ -78,7 +81,7 @@ export const KNOWN: readonly Known[] = [
   },
 ]
 
-/** An answer without all fields of a name. */
+/** Removes every field with the given name from a response. */
 function without(answer: unknown, omitted: string): unknown {
   if (Array.isArray(answer)) return answer.map((item) => without(item, omitted))
   if (typeof answer !== 'object' || answer === null) return answer

@@ -35,13 +35,13 @@ const program = new Command('npm run campaign -- compare-etcd')
   )
 const { seed: first, seeds, steps, only } = program.parse().opts<Flags>()
 
-/** The release of etcd that Balsa answers like. */
+/** The etcd release that Balsa is compatible with. */
 const RELEASE = '3.7'
 const [port] = await reservePorts(1)
 const counts = { passed: 0, failed: 0, skipped: 0 }
 let requests = 0
 
-// So that etcd ends, too.
+// Exit explicitly so that etcd is stopped too.
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(1))
 
 const problem = problemWithEtcd()
@@ -50,7 +50,7 @@ if (problem !== undefined) {
   counts.skipped = 1
 } else {
   const began = performance.now()
-  // A run that is repeated looks for something else.
+  // Skip the known differences when replaying a run.
   if (only === undefined) for (const known of KNOWN) await checkKnown(known)
   const last = only === undefined ? first + seeds : first + 1
   for (let seed = first; seed < last; seed++) await checkSeed(seed)
@@ -60,7 +60,7 @@ if (problem !== undefined) {
 console.log(`${counts.passed} passed, ${counts.failed} failed, ${counts.skipped} skipped`)
 process.exit(counts.failed > 0 ? 1 : 0)
 
-/** What is wrong with the etcd that is there, and what to do about it. */
+/** Describes what is wrong with the installed etcd, and how to fix it. */
 function problemWithEtcd(): string | undefined {
   const way =
     `Take one from https://github.com/etcd-io/etcd/releases, and put it on the PATH or name it: ` +
@@ -80,14 +80,14 @@ interface Outcome {
   readonly difference: Difference | undefined
 }
 
-/** Puts some steps of a seed to new stores, up to the first difference. */
+/** Runs the given steps of a seed on fresh stores, up to the first difference. */
 async function run(seed: number, numbers: readonly number[]): Promise<Outcome> {
   const isKnown = (difference: Difference): boolean => KNOWN.some(({ explains }) => explains?.(difference))
   await using servers = await Servers.start(port!)
   using comparison = new Comparison(servers.addresses, { largeValues: seed % 8 === 0, isKnown })
   const { asked } = comparison
   for (const number of numbers) {
-    // Each step has dice of its own, so that it stays nearly the same when others are left out.
+    // Each step has its own generator, so it barely changes when other steps are omitted.
     const difference = await comparison.ask(drawRequest(Dice.of(seed, `${number}`), comparison.situation))
     if (difference !== undefined) return { asked, difference }
   }
@@ -116,7 +116,7 @@ async function checkSeed(seed: number): Promise<void> {
   console.log(`to reproduce: npm run campaign -- compare-etcd --seed ${seed} --only ${needed.join(',')}`)
 }
 
-/** A known difference must still be there, so that the list says how things are. */
+/** Checks that a known difference still occurs, which keeps the list accurate. */
 async function checkKnown({ name, reason, example }: Known): Promise<void> {
   await using servers = await Servers.start(port!)
   using comparison = new Comparison(servers.addresses)

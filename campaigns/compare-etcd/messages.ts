@@ -1,17 +1,17 @@
 import type { Fields } from './requests.ts'
 
 const BYTES = new Set(['key', 'range_end', 'value', 'keys'])
-/** Who answered, and in which term. */
+/** Fields that identify the responder and its term. */
 const OF_ONE_CLUSTER = new Set(['cluster_id', 'member_id', 'raft_term'])
 
-/** A request with its bytes as the client takes them. */
+/** Converts a request's bytes fields to the form that the client expects. */
 export function inBytes(fields: Fields): Fields {
   return changed(fields, (name, value) =>
     BYTES.has(name) && typeof value === 'string' ? Buffer.from(value, 'latin1').toString('base64') : value,
   )
 }
 
-/** An answer with its bytes as text, and without what differs between any two clusters, or with the time. */
+/** Converts a response's bytes fields to text, and drops fields that depend on the cluster or the time. */
 export function comparable(method: string, answer: object): Fields {
   const fields = changed(answer as Fields, (name, value) => {
     if (OF_ONE_CLUSTER.has(name)) return undefined
@@ -19,11 +19,11 @@ export function comparable(method: string, answer: object): Fields {
       ? Buffer.from(value, 'base64').toString('latin1')
       : value
   })
-  // The next one to end comes first, but Balsa does not tell apart those that were granted at nearly the same time.
+  // Leases are sorted by expiry, but Balsa does not distinguish those granted at nearly the same time.
   if (method === 'Lease.LeaseLeases' && Array.isArray(fields.leases))
     return { ...fields, leases: fields.leases.map(readable).toSorted() }
   if (method !== 'Lease.LeaseTimeToLive') return fields
-  // The next second may begin between the two answers, and etcd has the keys in random order.
+  // The TTL may tick down between the two responses, and etcd returns the keys in random order.
   const {
     TTL: left,
     keys = [],
@@ -32,7 +32,7 @@ export function comparable(method: string, answer: object): Fields {
   return { ...rest, isThere: left !== '-1', keys: keys.toSorted() }
 }
 
-/** Changes each field that is no message. Undefined: leaves it out. */
+/** Maps every field that is not a message. Returning undefined drops the field. */
 function changed(fields: Fields, change: (name: string, value: unknown) => unknown): Fields {
   const of = (name: string, value: unknown): unknown => {
     if (Array.isArray(value)) return value.map((item) => of(name, item))
@@ -44,7 +44,7 @@ function changed(fields: Fields, change: (name: string, value: unknown) => unkno
   return Object.fromEntries(all.filter(([, value]) => value !== undefined))
 }
 
-/** A message as people read it: one line, with long texts cut. */
+/** Formats a message as one line, with long strings truncated. */
 export function readable(message: unknown): string {
   if (Array.isArray(message)) return `[${message.map(readable).join(', ')}]`
   if (typeof message === 'string') {

@@ -1,29 +1,29 @@
 import type { Dice } from '../sim/engine/dice.ts'
 
-/** The fields of a message of etcd's API, with its names. Bytes are text here, one character a byte. */
+/** The fields of an etcd API message, under etcd's names. Bytes are strings here, one character per byte. */
 export type Fields = Readonly<Record<string, unknown>>
 
-/** What both stores are asked. */
+/** A request that is sent to both stores. */
 export interface Request {
   /** Such as `KV.Put`. */
   readonly method: string
   readonly fields: Fields
-  /** For `Watch.Watch`: on which of the open streams. */
+  /** For `Watch.Watch`: the index of the stream to use. */
   readonly stream?: number
 }
 
-/** What a request may refer to. */
+/** The store state that a request may refer to. */
 export interface Situation {
   readonly revision: number
-  /** The revisions at which it was compacted. */
+  /** The revisions at which the store was compacted. */
   readonly compactions: readonly number[]
-  /** The leases that there are. */
+  /** The existing leases. */
   readonly leases: readonly number[]
   /** Some runs have large values, so that watches send fragments. */
   readonly largeValues: boolean
 }
 
-/** Few, so that requests meet. Also below 13: etcd's order of equal entries is unstable from there on. */
+/** Few keys, so that requests collide. Must stay below 13, where etcd's sort of equal entries becomes unstable. */
 const KEYS = ['a', 'a/1', 'a/2', 'b', 'b/1', 'c', 'd', 'e']
 const LEASES = [1, 2, 3, 4]
 export const STREAMS = [0, 1]
@@ -55,13 +55,13 @@ const WEIGHTS: readonly (readonly [weight: number, draw: (dice: Dice, now: Situa
   [2, (dice) => watching(dice, { cancel_request: { watch_id: dice.below(4) } })],
 ]
 
-/** Draws a request. What it says follows from the dice alone, but for the revisions, which are near the present one. */
+/** Generates a request. It depends only on `rng`, except for revisions, which are near the current one. */
 export function drawRequest(dice: Dice, now: Situation): Request {
   const [, draw] = dice.weighted(WEIGHTS, ([weight]) => weight)
   return draw(dice, now)
 }
 
-/** A field that is there now and then. */
+/** A field that is present with the given probability. */
 function rarely(dice: Dice, probability: number, name: string, draw: () => unknown): Fields {
   return dice.chance(probability) ? { [name]: draw() } : {}
 }
@@ -74,7 +74,7 @@ function key(dice: Dice): string {
   return dice.chance(0.005) ? '' : dice.pick(KEYS)
 }
 
-/** A single key, a range, a prefix, all from a key on, or all. Some ranges end before they begin. */
+/** A single key, a range, a prefix, all keys from one onward, or all keys. Some ranges end before they start. */
 function keys(dice: Dice): Fields {
   const from = key(dice)
   return dice.weighted(
@@ -106,11 +106,11 @@ function put(dice: Dice, now: Situation): Fields {
 }
 
 function deletion(dice: Dice): Fields {
-  // Mostly a single key, so that something is left.
+  // Usually a single key, so that the store does not run empty.
   return { ...(dice.chance(0.7) ? { key: key(dice) } : keys(dice)), ...flag(dice, 0.4, 'prev_kv') }
 }
 
-/** Most revisions are of the past; some have not been reached, or are compacted. */
+/** Usually a past revision; sometimes a future or compacted one. */
 function revision(dice: Dice, now: Situation): number {
   return Math.max(0, now.revision + 1 - dice.below(15))
 }
@@ -132,7 +132,7 @@ function range(dice: Dice, now: Situation): Fields {
   }
 }
 
-/** A condition. Some lack what to compare with, and some have it for another part of the entry. */
+/** A condition. Some have no operand, and some have one for a different field of the entry. */
 function condition(dice: Dice, now: Situation): Fields {
   const parts = ['version', 'create_revision', 'mod_revision', 'value', 'lease'] as const
   const target = dice.below(parts.length)
@@ -152,8 +152,8 @@ function condition(dice: Dice, now: Situation): Fields {
 }
 
 /**
- * A transaction, without the known differences that would end most runs: no two nested ones stand side by side, and none deletes to
- * the end of the keys. etcd does not notice keys that are changed twice by these.
+ * A transaction that avoids the known differences that would end most runs: it has no sibling nested transactions and
+ * never deletes to the end of the keyspace. In those cases etcd misses keys that are changed twice.
  */
 function transaction(dice: Dice, now: Situation, depth = 0): Fields {
   const branch = (): Fields[] => {

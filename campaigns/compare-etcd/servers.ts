@@ -4,13 +4,13 @@ import type { System } from '../../bench/etcd/system.ts'
 import { allFeatures, startLiveNode, type LiveNode } from '../../test/support/live-cluster.ts'
 import { temporaryFolder } from '../../test/support/temporary-folder.ts'
 
-/** It elects itself soon, and nothing has to last. */
+/** Fast elections; durability is not needed. */
 const FLAGS = [
   ...['--heartbeat-interval', '10', '--election-timeout', '100'],
   ...['--unsafe-no-fsync', '--log-level', 'error'],
 ]
 
-/** A new etcd, and a new node of Balsa in this process. */
+/** A fresh etcd, and a fresh Balsa node in this process. */
 export class Servers implements AsyncDisposable {
   readonly #etcd: System
   readonly #balsa: LiveNode
@@ -22,7 +22,7 @@ export class Servers implements AsyncDisposable {
     this.#dir = dir
   }
 
-  /** @param port where etcd shall listen, or close above */
+  /** @param port the port for etcd, which may also use those just above it */
   static async start(port: number): Promise<Servers> {
     const dir = temporaryFolder()
     const [etcd, balsa] = await Promise.all([startEtcd(dir, port, 1, FLAGS), startLiveNode()])

@@ -4,12 +4,11 @@ import { Watching } from '../../test/etcd/support/watching.ts'
 import { type Fields, type Request, STREAMS } from './requests.ts'
 import { comparable, inBytes } from './messages.ts'
 
-/** How long an answer may take, in milliseconds. */
 const PATIENCE_MS = 10_000
-/** etcd does not answer a request for progress while a watch catches up. So it is asked again, after so many milliseconds. */
+/** etcd ignores progress requests while a watch is catching up, so they are repeated at this interval. */
 const AGAIN_MS = 50
 
-/** One of the two stores, with its streams of watches. */
+/** One of the two stores, with its watch streams. */
 export class Store implements Disposable {
   readonly #ask: Ask & Disposable
   readonly #streams: readonly WatchStream[]
@@ -19,18 +18,18 @@ export class Store implements Disposable {
     this.#streams = STREAMS.map(() => new WatchStream(address))
   }
 
-  /** Resolves to the answer, without what differs between any two clusters. A request on a stream of watches has none. */
+  /** Resolves to the response, without cluster-specific fields. Requests on a watch stream have no response. */
   answer({ method, fields, stream }: Request): Promise<Fields> {
     if (stream !== undefined) return within(this.#streams[stream]!.ask(fields))
     return within(this.#ask(method, inBytes(fields)).then((answer) => comparable(method, answer)))
   }
 
-  /** Resolves when all watches have told everything up to a revision, which is newer than the watches. */
+  /** Resolves when all watches have delivered everything up to `revision`, which must be newer than the watches. */
   told(revision: number): Promise<Fields> {
     return within(Promise.all(this.#streams.map((stream) => stream.told(revision))).then(() => ({})))
   }
 
-  /** What each watch has told, by stream and id. */
+  /** What each watch has delivered, by stream and id. */
   get heard(): ReadonlyMap<string, readonly Fields[]> {
     return new Map(
       this.#streams.flatMap(({ heard }, stream) =>
@@ -45,7 +44,7 @@ export class Store implements Disposable {
   }
 }
 
-/** The answer; or, in its place, why there is none. */
+/** Resolves to the response, or to the reason why there is none. */
 async function within(answer: Promise<Fields>): Promise<Fields> {
   const isHere = new AbortController()
   const late = setTimeout(PATIENCE_MS, { failed: `no response in ${PATIENCE_MS / 1000} s` }, isHere)
@@ -67,14 +66,14 @@ interface WatchResponse extends Fields {
   readonly events?: readonly Fields[]
 }
 
-/** A stream of watches. How events are put together in responses is left to the server, so they are heard one by one. */
+/** A watch stream. The server decides how to batch events into responses, so they are recorded individually. */
 class WatchStream implements Disposable {
-  /** Creations, events and ends, by the id of the watch. */
+  /** Creations, events and cancellations, by watch id. */
   readonly heard = new Map<string, Fields[]>()
   readonly #watching: Watching
   readonly #open = new Set<string>()
   #created = 0
-  /** All watches have told everything up to this revision. */
+  /** All watches have delivered everything up to this revision. */
   #progress = 0
   #error: Error | undefined
   #arrived = (): void => {}
@@ -87,7 +86,7 @@ class WatchStream implements Disposable {
     })
   }
 
-  /** Sends a request. Resolves when a watch has begun or ended as it says. */
+  /** Sends a request, and resolves once the watch has been created or canceled. */
   async ask(fields: Fields): Promise<Fields> {
     const created = this.#created
     this.#watching.ask(inBytes(fields))
@@ -125,7 +124,7 @@ class WatchStream implements Disposable {
 
   #hear({ header, watch_id: id = '0', events = [], ...rest }: WatchResponse): void {
     const { created = false, canceled = false } = rest
-    // The answer to the cancellation below.
+    // The response to the cancellation below.
     if (canceled && !created && !this.#open.has(id)) return
     const told = this.heard.get(id) ?? []
     for (const event of events) told.push(comparable('event', event))
@@ -133,7 +132,7 @@ class WatchStream implements Disposable {
     else if (id === '-1') this.#progress = Number(header.revision)
     if (told.length > 0) this.heard.set(id, told)
     if (created) this.#created++
-    // etcd tells no progress, and does not free the id, before the client has cancelled a watch that has ended by itself.
+    // When the server ends a watch, etcd neither reports progress nor frees the id until the client cancels it too.
     if (canceled && !created) this.#watching.ask({ cancel_request: { watch_id: id } })
     if (canceled) this.#open.delete(id)
     else if (created) this.#open.add(id)

@@ -1,4 +1,4 @@
-// etcd's own tests start this in the place of etcd, with its flags. It becomes a node of Balsa.
+// etcd's own tests start this in place of etcd, with etcd's flags. It runs a Balsa node.
 import { parseArgs } from 'node:util'
 
 const { values } = parseArgs({ strict: false })
@@ -10,9 +10,9 @@ if (values.version) {
 
 /** @param {string} flag */
 const text = (flag) => String(values[flag])
-/** @param {string} urls the first of which counts */
+/** @param {string} urls only the first is used */
 const addressOf = (urls) => `127.0.0.1:${new URL(/** @type {string} */ (urls.split(',')[0])).port}`
-/** An id stays the same when a member is started again. @param {string} urls */
+/** Ids are stable across restarts. @param {string} urls */
 const idOf = (urls) => `n${addressOf(urls).split(':')[1]}`
 
 const client = addressOf(text('listen-client-urls'))
@@ -25,12 +25,12 @@ const flags = {
   '--listen': client,
   '--peer-listen': addressOf(text('listen-peer-urls')),
   '--peers': members.map((url) => `${idOf(url)}=${addressOf(url)}`).join(','),
-  // A test has ten seconds, in which it starts three nodes.
+  // A test has only ten seconds to start three nodes.
   '--warm-up': 'off',
 }
 process.argv.splice(2, Infinity, 'serve', ...Object.entries(flags).flat())
 void tellWhenReady()
-// In this process, for the tests send signals to it.
+// Run in this process, because the tests send signals to it.
 await import(new URL('../../dist/cli/main.js', import.meta.url).href)
 
 /** The tests wait for this line, which etcd prints once it has a leader. */

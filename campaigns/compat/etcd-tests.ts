@@ -8,7 +8,7 @@ import type { Checks, Suite } from './suite.ts'
 
 const EARLY = "Balsa allows membership changes in a cluster's first five seconds"
 
-/** etcd's own tests of its API, for one member and for three. They start Balsa in etcd's place. */
+/** etcd's own API tests, with one member and with three. They start Balsa in place of etcd. */
 export const etcdTests: Suite = {
   name: 'etcd',
   needs: "Go and ports 20000 to 20050; 10 minutes, longer on the first run",
@@ -22,8 +22,8 @@ export const etcdTests: Suite = {
 }
 
 /**
- * Left out: users and TLS; what reads etcd's files, its logs or the ids that it makes up; what measures time or wants
- * a program with failpoints.
+ * Excluded: users and TLS; tests that read etcd's files, logs or generated ids; tests that measure time or need a
+ * binary with failpoints.
  */
 const TESTS = {
   common: '^Test(KV|Txn|Compact|Watch|Lease|Member|Status$|Endpoint|VerifyHashKV|DefragOnline|WaitLeader)',
@@ -37,7 +37,7 @@ const TESTS = {
 async function runEtcdTests(checks: Checks): Promise<void> {
   const programs = await etcdPrograms()
   const source = await sourceOf(`go.etcd.io/etcd/tests/v3@${ETCD}`)
-  // Its neighbours in etcd's repository are modules like others here.
+  // Fetch its sibling modules in etcd's repository like any other dependency.
   edit(join(source, 'go.mod'), /^replace \([^)]*\)/m, '')
   edit(join(source, 'go.mod'), /^toolchain .*/m, '')
   withoutTls(source)
@@ -55,7 +55,7 @@ async function runEtcdTests(checks: Checks): Promise<void> {
   }
 }
 
-/** The tests of clients are run with one member and with three, but not with certificates that they make. */
+/** Runs the client tests with one member and with three, but not with generated certificates. */
 function withoutTls(source: string): void {
   const sizes = [
     ['One', 1],

@@ -7,7 +7,7 @@ import { reservePorts } from '../../test/support/ports.ts'
 import { until } from '../../test/support/until.ts'
 import { ETCD_TIMES, startNode, type Checks, type Suite } from './suite.ts'
 
-/** Each part of npm's client for etcd, used as programs use it. */
+/** Exercises every part of the `etcd3` npm client the way applications use it. */
 export const etcd3: Suite = {
   name: 'etcd3',
   needs: 'nothing',
@@ -17,7 +17,7 @@ export const etcd3: Suite = {
   },
 }
 
-/** The same through a follower. etcd's clients stay with the node that they have, and expect it to be as good as the leader. */
+/** The same through a follower. etcd clients stick to one node and expect it to behave like the leader. */
 export const etcd3AtFollower: Suite = {
   name: 'follower',
   needs: 'nothing',
@@ -32,7 +32,7 @@ export const etcd3AtFollower: Suite = {
 async function tryClient({ clientAddress }: TestNode, checks: Checks): Promise<void> {
   const url = `http://${clientAddress}`
   const client = new Etcd3({ hosts: url })
-  /** Each begins with an empty store, and has ten seconds. */
+  /** Each check starts with an empty store and times out after ten seconds. */
   const check: Check = (name, attempt) =>
     checks.check(name, async () => {
       await client.delete().all()
@@ -498,7 +498,7 @@ async function fill(client: Etcd3, count: number, prefix = 'k'): Promise<void> {
   for (let i = 0; i < count; i++) await client.put(`${prefix}${i}`).value(`v${i}`)
 }
 
-/** Fails unless the promise is rejected with such an error. */
+/** Asserts that the promise rejects with an error that matches `pattern`. */
 function refuses(promise: unknown, pattern: RegExp): Promise<void> {
   return assert.rejects(
     async () => await promise,

@@ -8,7 +8,7 @@ import { until } from '../../test/support/until.ts'
 import { etcdPrograms } from './go.ts'
 import { startNode, type Checks, type Suite } from './suite.ts'
 
-/** The same session with etcd's command line on a new etcd and a new node of Balsa, compared output by output. */
+/** Runs the same etcdctl session against a fresh etcd and a fresh Balsa node, and compares each command's output. */
 export const etcdctl: Suite = {
   name: 'etcdctl',
   needs: "Go; 2 minutes, longer on the first run",
@@ -33,7 +33,7 @@ async function compareSessions(checks: Checks): Promise<void> {
     await checks.check(command, () => assert.deepEqual(actual![i], { command, output }))
 }
 
-/** Every command that works with data, right and wrong. */
+/** Runs every data command, with valid and invalid arguments. */
 async function work(session: Session): Promise<void> {
   await session.run(`
     put a1 va1 | put a2 va2 | put a3 va3 | put b1 vb1 | put c vc
@@ -42,7 +42,7 @@ async function work(session: Session): Promise<void> {
   await session.command(['put', 'a2', 'two words', '-w', 'json'])
   await session.command(['put', 'stdin'], { input: 'from stdin' })
   await session.command(['put', '--', '-dash', 'v'])
-  // More than the window of an HTTP/2 stream.
+  // Larger than an HTTP/2 stream window.
   await session.command(['put', 'zbig'], { input: 'x'.repeat(130_000) })
   await session.run('get zbig | del zbig')
 
@@ -85,7 +85,7 @@ async function work(session: Session): Promise<void> {
   await until("the lease to expire", async () => (await session.ask('get', 'short')).stdout === '')
   await session.run('get short -w json | lease timetolive LEASE2 | lease list')
 
-  // A watch on a past revision has all to say at once.
+  // A watch from a past revision delivers all its events immediately.
   const ms = 2000
   await session.run(
     `watch a --prefix --rev 1 | watch a1 --rev 3 --prev-kv | watch c --rev 2 -w json | watch a c --rev 2`,
@@ -134,11 +134,11 @@ interface Output {
 
 interface CommandOptions {
   readonly input?: string
-  /** Ends it after this time. */
+  /** Stops the command after this time. */
   readonly ms?: number
 }
 
-/** Commands to one server, and what they printed. */
+/** Runs commands against one server and records their output. */
 class Session {
   readonly transcript: { readonly command: string; readonly output: Output }[] = []
   readonly address: string
@@ -151,7 +151,7 @@ class Session {
     this.address = address
   }
 
-  /** Runs commands, one after the other. They stand on lines, or between bars. */
+  /** Runs commands in sequence. They are separated by newlines or `|`. */
   async run(commands: string, options?: CommandOptions): Promise<void> {
     for (const command of commands.split(/[|\n]/).map((text) => text.trim()))
       if (command !== '')
@@ -163,7 +163,7 @@ class Session {
 
   async command(args: readonly string[], options?: CommandOptions): Promise<void> {
     const place = this.transcript.length
-    // A longer one may end later than the next.
+    // Reserve the slot now, because a long command may finish after the next one.
     this.transcript.push({ command: '', output: { code: 0, stdout: '', stderr: '' } })
     const { code, stdout, stderr } = await this.#execute(args, options)
     const command = this.#masked(args.map((arg) => (/^[\w./:=-]+$/.test(arg) ? arg : `'${arg}'`)).join(' '))
@@ -173,19 +173,19 @@ class Session {
     }
   }
 
-  /** @param parts the conditions, what is done if they hold, and what otherwise; each on lines of its own */
+  /** @param parts the conditions, the success branch and the failure branch, each with one item per line */
   transaction(parts: readonly string[], ...flags: readonly string[]): Promise<void> {
     const input = parts.map((part) => (part === '' ? '\n' : `${part}\n\n`)).join('')
     return this.command(['txn', ...flags], { input })
   }
 
-  /** Grants a lease that is called LEASE1 or LEASE2 from then on. */
+  /** Grants a lease, which later commands refer to as LEASE1 or LEASE2. */
   async lease(seconds: number): Promise<void> {
     const { stdout } = await this.ask('lease', 'grant', `${seconds}`)
     this.#leases.push(/^lease ([0-9a-f]+) granted/.exec(stdout)![1]!)
   }
 
-  /** Runs a command beside others, which begin when it has got what it wants. */
+  /** Runs a command in the background, and starts `others` once it has acquired its lock or leadership. */
   async during(args: readonly string[], others: () => Promise<void>): Promise<void> {
     const holder = spawn(this.#program, ['--endpoints', this.address, ...args], {
       stdio: ['ignore', 'pipe', 'ignore'],
@@ -197,7 +197,7 @@ class Session {
     await ended
   }
 
-  /** Asks something that is not compared. */
+  /** Runs a command whose output is not compared. */
   ask(...args: readonly string[]): Promise<Output> {
     return this.#execute(args)
   }
@@ -220,7 +220,7 @@ class Session {
     })
   }
 
-  /** Without what differs from one cluster to the next: ids, sizes and times. */
+  /** Masks what varies between clusters: ids, sizes and times. */
   #masked(text: string): string {
     let masked = text.replaceAll(this.address, 'ENDPOINT')
     for (const [i, id] of this.#leases.entries())
@@ -242,7 +242,7 @@ class Session {
   }
 }
 
-/** An etcd of one member. */
+/** A single-member etcd. */
 class Etcd implements Disposable {
   readonly address: string
   readonly #end: () => void

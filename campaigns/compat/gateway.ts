@@ -4,7 +4,7 @@ import { connect } from 'node:http2'
 import { setTimeout } from 'node:timers/promises'
 import { startNode, type Checks, type Suite } from './suite.ts'
 
-/** The JSON gateway, as Patroni and people with curl use it. The answers are those of etcd 3.7, to the letter. */
+/** The JSON gateway, as used by Patroni and curl. Responses must match etcd 3.7 exactly. */
 export const gateway: Suite = {
   name: 'gateway',
   needs: 'nothing',
@@ -14,7 +14,6 @@ export const gateway: Suite = {
   },
 }
 
-/** Sends a request. */
 type Send = (
   url: string,
   request: { method: string; headers: Record<string, string>; body: string | undefined; signal: AbortSignal },
@@ -43,14 +42,14 @@ interface Answer {
 
 interface AskOptions {
   readonly headers?: Readonly<Record<string, string>>
-  /** Runs once the first line of a stream has come. */
+  /** Runs once the first line of a stream has arrived. */
   readonly meanwhile?: () => Promise<unknown>
 }
 
-/** A status of gRPC as a status of HTTP. */
+/** Maps gRPC status codes to HTTP status codes. */
 const HTTP_STATUS: Readonly<Record<number, number>> = { 3: 400, 5: 404, 9: 400, 11: 400, 12: 501, 16: 401 }
 
-/** For how long a stream has to be silent, in milliseconds, to have nothing more to say. */
+/** A stream is considered complete after being idle this long. */
 const SILENCE_MS = 300
 
 const DIR = { key: base64('/s/'), range_end: base64('/s0') }
@@ -188,7 +187,9 @@ async function tryGateway(checks: Checks, send: Send): Promise<void> {
   await post('/v3/lease/revoke', { ID: 77 }, at(7))
 }
 
-/** Asks, and masks what differs from one cluster to the next. @param lines how many lines a stream should have */
+/**
+ * Sends a request and masks what varies between clusters. @param lines the number of lines to expect from a stream
+ */
 type Ask = (url: string, body: string | undefined, lines: number, options?: AskOptions) => Promise<Answer>
 
 function asker(send: Send): Ask {
@@ -210,7 +211,7 @@ function asker(send: Send): Ask {
           void setTimeout(SILENCE_MS).then(() => enough.abort())
       }
     } catch (error) {
-      // A watch does not end by itself.
+      // A watch never ends on its own.
       if (!enough.signal.aborted) throw error
     }
     await other
@@ -231,7 +232,7 @@ function header(revision?: number): object {
   return { ...ids, ...(revision !== undefined && { revision: `${revision}` }), raft_term: 'N' }
 }
 
-/** The answer of a store that is at this revision. */
+/** The response of a store at this revision. */
 function at(revision: number, more: object = {}): Answer {
   return json({ header: header(revision), ...more })
 }

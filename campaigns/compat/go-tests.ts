@@ -6,26 +6,28 @@ import { temporaryFolder } from '../../test/support/temporary-folder.ts'
 import type { Checks } from './suite.ts'
 
 export interface GoTests {
-  /** The program that `go test -c` has built. */
+  /** The binary built by `go test -c`. */
   readonly program: string
-  /** The folder of its source, where it looks for files. */
+  /** Its source directory, where it looks for files. */
   readonly folder: string
-  /** Regular expressions of names: what is run, and what of it is left out. */
+  /** Regular expressions for the test names to run and to skip. */
   readonly only: string
   readonly without?: string
   readonly args?: readonly string[]
   readonly env?: Readonly<Record<string, string>>
 }
 
-/** How much of what was printed is shown with a failure, in characters. */
+/** The number of output characters shown with a failure. */
 const SHOWN = 2000
 
-/** After a failure has left goroutines behind, all further tests of etcd skip themselves with these words. They need a new process. */
+/**
+ * After a failure leaks goroutines, etcd's remaining tests skip themselves with this text. They need a new process.
+ */
 const LEAKED = 'BEFORE test'
 
-/** Runs tests, and counts each that has no parts. One that ends the whole program has failed; the others go on. */
+/** Runs tests and counts those without subtests. A test that crashes the binary fails, and the rest still run. */
 export async function runGoTests(checks: Checks, tests: GoTests): Promise<void> {
-  /** What went wrong, by the names of tests; undefined for those that have passed. */
+  /** The failure by test name; undefined for tests that passed. */
   const results = new Map<string, string | undefined>()
   const skipped = new Set<string>()
   console.log(`${basename(tests.program)} reports its results when it finishes`)
@@ -36,7 +38,7 @@ export async function runGoTests(checks: Checks, tests: GoTests): Promise<void> 
     const done = [...results.keys(), ...skipped].filter((name) => !name.includes('/'))
     const without = [tests.without, done.length > 0 ? `^(${done.join('|')})$` : undefined]
     const output = await outputOf(tests, without.filter((each) => each !== undefined).join('|'))
-    // Go marks its own lines for programs that read them: others may print in the middle of a line.
+    // Go marks its own lines for parsers, because other output may appear mid-line.
     const events = output.matchAll(/\x16(?:=== |--- )(RUN|PASS|FAIL|SKIP):? +(\S+)/g)
     for (const { 1: event, 2: name = '', index } of events) {
       if (event === 'RUN') open.add(name)
@@ -51,14 +53,14 @@ export async function runGoTests(checks: Checks, tests: GoTests): Promise<void> 
   }
   for (const [name, problem] of results) {
     const parts = [...results].filter(([other]) => other.startsWith(`${name}/`))
-    // One that has parts fails with them, or by itself.
+    // A test with subtests can fail through them or on its own.
     const isAlone = problem !== undefined && parts.every(([, problem]) => problem === undefined)
     if (parts.length === 0 || isAlone) checks.report(name, problem)
   }
   if (skipped.size > 0) console.log(`${skipped.size} tests skipped themselves`)
 }
 
-/** What was printed since the last test ended, from a failed assertion on if there is one. */
+/** The output since the previous test ended, starting at the failed assertion if there is one. */
 function reasonIn(output: string): string {
   const own = sinceLastTest(output)
   const assertion = own.lastIndexOf('Error Trace:')
@@ -83,7 +85,7 @@ async function outputOf(
     stdio: ['ignore', log, log],
   })
   closeSync(log)
-  // The servers that it has started end with it: it is their terminal.
+  // The servers that it started exit with it, because it is their terminal.
   const end = (): void => void child.kill('SIGKILL')
   process.once('exit', end)
   await once(child, 'exit')

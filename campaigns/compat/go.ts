@@ -4,20 +4,23 @@ import { isThere, run } from '../../test/support/programs.ts'
 import { temporaryFolder } from '../../test/support/temporary-folder.ts'
 import { Missing } from './suite.ts'
 
-/** The release of etcd that Balsa answers like. */
+/** The etcd release that Balsa is compatible with. */
 export const ETCD = 'v3.7.4'
 
-/** An API server of Kubernetes is a thousand packages. */
+/** A Kubernetes API server consists of a thousand packages. */
 const BUILD_MS = 30 * 60_000
 
-/** Runs Go in a folder. It keeps what it has built, so that only the first time takes minutes. */
+/** Runs Go in a directory. Go caches its builds, so only the first run takes minutes. */
 export async function go(folder: string, ...args: readonly string[]): Promise<string> {
   if (!(await isThere('go', 'version'))) throw new Missing('Go is not installed')
   const flags = `${process.env.GOFLAGS ?? ''} -mod=mod -buildvcs=false`
   return run('go', args, { cwd: folder, env: { GOFLAGS: flags, GOBIN: folder }, timeoutMs: BUILD_MS })
 }
 
-/** The folder of `etcd`, `etcdctl` and `etcdutl`: that of $ETCD if it has them in the right release. Else they are built. */
+/**
+ * The directory with `etcd`, `etcdctl` and `etcdutl`: that of $ETCD if it has the right release, or else a fresh
+ * build.
+ */
 export async function etcdPrograms(): Promise<string> {
   const given = process.env.ETCD === undefined ? undefined : dirname(resolve(process.env.ETCD))
   return given !== undefined && (await hasEtcd(given)) ? given : buildEtcd()
@@ -39,7 +42,7 @@ async function buildEtcd(): Promise<string> {
   return folder
 }
 
-/** A copy of a module's source, in which files can be changed. @param module such as `k8s.io/api@v0.37.2` */
+/** Returns a writable copy of a module's source. @param module such as `k8s.io/api@v0.37.2` */
 export async function sourceOf(module: string): Promise<string> {
   const folder = temporaryFolder()
   await go(folder, 'mod', 'init', 'balsa.invalid/source')
@@ -52,7 +55,7 @@ export async function sourceOf(module: string): Promise<string> {
   return copy
 }
 
-/** Replaces a text that must stand in a file. */
+/** Replaces text in a file. The text must be present. */
 export function edit(file: string, from: string | RegExp, to: string): void {
   const text = readFileSync(file, 'utf8')
   const edited = text.replace(from, to)
@@ -60,7 +63,7 @@ export function edit(file: string, from: string | RegExp, to: string): void {
   writeFileSync(file, edited)
 }
 
-/** A registry that cannot be reached is no failure of Balsa. */
+/** An unreachable registry is not a Balsa failure. */
 function fetched(what: string, fetching: Promise<string>): Promise<string> {
   return fetching.catch((error: unknown) => {
     throw error instanceof Missing

@@ -3,7 +3,7 @@ import { runGoTests } from './go-tests.ts'
 import { go, sourceOf } from './go.ts'
 import { startNode, type Checks, type Suite } from './suite.ts'
 
-/** Kubernetes' own tests of custom resources: a real API server, which keeps its objects in Balsa. */
+/** Kubernetes' own custom resource tests, with a real API server that stores its objects in Balsa. */
 export const kubernetes: Suite = {
   name: 'kubernetes',
   needs: "Go; 5 minutes, longer on the first run",
@@ -13,14 +13,14 @@ export const kubernetes: Suite = {
 
 const MODULE = 'k8s.io/apiextensions-apiserver@v0.37.2'
 
-/** They are about the validation of schemas and the forms of requests, not about the store. */
+/** These test schema validation and request formats, not the store. */
 const WITHOUT =
   'Validat|Schema|Deprecation|CABundle|Defaulting|ListTypes|YAML|Ratcheting|Discovery|Columns|OpenAPI|APIApproval|' +
   'Invalid|FieldsIn|PruningCreate|PruningEmb|EmbeddedRes|ZeroValue'
 
 async function runKubernetesTests(checks: Checks): Promise<void> {
   const source = await sourceOf(MODULE)
-  // A test looks for this program's name in what it has stored.
+  // One test looks for this binary's name in the stored data.
   const program = join(source, 'integration.test')
   await go(source, 'test', '-vet=off', '-c', '-o', program, './test/integration')
   await using cluster = await startNode()

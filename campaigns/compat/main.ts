@@ -38,7 +38,7 @@ const chosen = SUITES.filter(({ name, isLong }) =>
   program.args.length > 0 ? program.args.includes(name) : all || isLong !== true,
 )
 
-// So that what was started and made here goes, too.
+// Exit explicitly so that child processes and temporary files are cleaned up.
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(1))
 
 const total = { passed: 0, failed: 0, skipped: 0 }

@@ -24,7 +24,7 @@ const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 const PLACE = 's3://balsa/archive'
 const LAG_MS = 1000
 
-/** The archive in a real S3 server: written under load while everything is killed in turn, and then restored. */
+/** Writes an archive to a real S3 server under load, kills each component in turn, and then restores it. */
 export const minio: Suite = {
   name: 'minio',
   needs: 'MinIO, or micromamba',
@@ -74,7 +74,7 @@ async function checkArchive(checks: Checks, server: Minio): Promise<void> {
   const caughtUp = (): Promise<number> => lagOf(client, archive)
 
   await checks.check("stays within its lag limit", async () => {
-    // A busy machine may hold up any one write, so this asks for three in a row that are on time.
+    // A busy machine can delay any single write, so this requires three on time in a row.
     const lags: number[] = []
     while (lags.length < 3 || Math.max(...lags.slice(-3)) > LAG_MS) {
       assert.ok(lags.length < 30, `writes took ${lags.join(', ')} ms`)
@@ -168,7 +168,7 @@ async function stateOf(client: BalsaClient, at: { revision?: number } = {}): Pro
   return state
 }
 
-/** Writers that put, delete, and end leases until they are stopped. */
+/** Writers that put, delete and revoke leases until they are stopped. */
 class Load implements AsyncDisposable {
   readonly #puts: { revision: number; sentMs: number; acknowledgedMs: number }[] = []
   readonly #writers: Promise<PromiseSettledResult<void>[]>
@@ -181,7 +181,7 @@ class Load implements AsyncDisposable {
   async #write(client: BalsaClient): Promise<void> {
     const key = (): string => `${randomInt(50)}/${randomInt(20)}`
     const value = (): string => randomBytes(randomInt(100)).toString('hex')
-    // Leases are long, so that none ends in a restored cluster before it is compared.
+    // Use long leases, so that none expires in a restored cluster before the comparison.
     const ttlMs = 3_600_000
     while (!this.#isStopped) {
       const sentMs = Date.now()
@@ -202,9 +202,9 @@ class Load implements AsyncDisposable {
     }
   }
 
-  /** Checks that a revision has nothing that was sent after this time, and all that was acknowledged well before. */
+  /** Asserts that a revision includes nothing sent after `timeMs`, and everything acknowledged well before it. */
   assertFits(revision: number, timeMs: number): void {
-    // A new leader tells the times at which it applied the last changes itself, which may be after its election.
+    // A new leader records when it applied the last changes itself, which may be after its election.
     const misfit = this.#puts.find((put) =>
       put.revision <= revision ? put.sentMs > timeMs : put.acknowledgedMs < timeMs - 5000,
     )
@@ -223,7 +223,7 @@ class Load implements AsyncDisposable {
 
 /** A server on the loopback address, with the bucket `balsa`. */
 class Minio implements AsyncDisposable {
-  /** Leads to this server, whatever else the environment says. */
+  /** Points to this server, overriding the environment. */
   readonly env: Readonly<Record<string, string>>
   readonly #folder = temporaryFolder()
   readonly #program: string
@@ -261,7 +261,7 @@ class Minio implements AsyncDisposable {
     )
   }
 
-  /** Runs a command that knows this server. */
+  /** Runs a `balsa` command configured for this server. */
   balsa(...args: string[]): Promise<string> {
     return run(process.execPath, [CLI, ...args], { env: this.env })
   }

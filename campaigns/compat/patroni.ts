@@ -10,7 +10,7 @@ import { until } from '../../test/support/until.ts'
 import { installPackages } from './python.ts'
 import { Missing, startNode, type Checks, type Suite } from './suite.ts'
 
-/** Patroni keeps its leader and its settings in the store, by way of the JSON gateway, and moves PostgreSQL's primary. */
+/** Patroni stores its leader and settings through the JSON gateway, and fails over the PostgreSQL primary. */
 export const patroni: Suite = {
   name: 'patroni',
   needs: 'PostgreSQL (Debian: postgresql), Python 3 and PyPI',
@@ -19,7 +19,7 @@ export const patroni: Suite = {
 
 const PACKAGES = ['patroni[etcd3]==4.1.5', 'psycopg[binary]==3.3.10']
 const SCOPE = 'balsa-compat'
-/** After which time Patroni takes a silent primary for dead, in seconds. */
+/** Seconds after which Patroni considers an unresponsive primary dead. */
 const TTL = 20
 
 async function tryPatroni(checks: Checks): Promise<void> {
@@ -29,7 +29,7 @@ async function tryPatroni(checks: Checks): Promise<void> {
   await using n1 = new PostgresNode('n1', balsa.nodes[0]!.clientAddress, ports.slice(0, 2), programs)
   await using n2 = new PostgresNode('n2', balsa.nodes[0]!.clientAddress, ports.slice(2), programs)
   const control = (...args: string[]): Promise<string> => n1.control(...args)
-  /** @returns whether it came to pass, in so many seconds at most */
+  /** @returns whether the condition held within `seconds` */
   const comes = (name: string, seconds: number, ask: () => Promise<boolean>): Promise<boolean> =>
     checks.check(name, () =>
       until(name, () => ask().catch(() => false), {
@@ -63,7 +63,7 @@ async function tryPatroni(checks: Checks): Promise<void> {
 
   await n2.kill()
   if (!(await comes('kill -9 of the primary: n1 takes over', 60, () => n1.is('primary')))) return
-  // It calls itself primary as soon as it has the key, a little before PostgreSQL takes writes.
+  // It reports itself as primary as soon as it holds the key, shortly before PostgreSQL accepts writes.
   await comes("accepts writes", 10, async () => (await n1.sql('insert into t values (0) returning i')) === '0')
   await checks.check('and has all rows', async () =>
     assert.equal(await n1.sql('select count(*) from t'), '1001'),
@@ -84,14 +84,14 @@ async function tryPatroni(checks: Checks): Promise<void> {
 }
 
 interface Programs {
-  /** The folder of PostgreSQL's programs. */
+  /** The directory with PostgreSQL's binaries. */
   readonly postgres: string
   readonly python: string
   /** Where Patroni is installed. */
   readonly packages: string
   /** PostgreSQL refuses to run as root. */
   readonly user: User | undefined
-  /** The folder for all of it, which `user` owns. */
+  /** The working directory, owned by `user`. */
   readonly folder: string
 }
 
@@ -112,7 +112,7 @@ async function install(): Promise<Programs> {
   const folder = temporaryFolder()
   if (user !== undefined) chownSync(folder, user.uid, user.gid)
   const packages = join(folder, 'packages')
-  // The user may not reach the Python that others have.
+  // That user may not have access to the default Python.
   const which = ['-c', 'import sys; print(sys.executable)']
   const python = await run('python3', which, { ...(user && { user }) }).then(
     (text) => text.trim(),
@@ -123,7 +123,7 @@ async function install(): Promise<Programs> {
   return { postgres, python, packages, user, folder }
 }
 
-/** Debian has them outside of the PATH, by version. */
+/** Debian installs the binaries outside the PATH, in one directory per version. */
 function postgresFolder(): string | undefined {
   const debian = '/usr/lib/postgresql'
   const versions = existsSync(debian) ? readdirSync(debian).toSorted((a, b) => Number(b) - Number(a)) : []
@@ -134,7 +134,7 @@ function postgresFolder(): string | undefined {
   return folders.find((folder) => existsSync(join(folder, 'initdb')))
 }
 
-/** A PostgreSQL, and the Patroni that keeps it. */
+/** A PostgreSQL server and the Patroni process that manages it. */
 class PostgresNode implements AsyncDisposable {
   readonly #programs: Programs
   readonly #folder: string
@@ -181,7 +181,7 @@ class PostgresNode implements AsyncDisposable {
         },
       },
     }
-    // JSON is YAML, too.
+    // JSON is valid YAML.
     writeFileSync(this.#settings, JSON.stringify(settings))
     process.once('exit', this.#end)
   }
@@ -195,7 +195,7 @@ class PostgresNode implements AsyncDisposable {
     return { env: { PYTHONPATH: packages, HOME: this.#folder }, ...(user && { user }) }
   }
 
-  /** The end of what Patroni has logged. */
+  /** The tail of Patroni's log. */
   get log(): string {
     return readFileSync(join(this.#folder, 'log'), 'utf8').slice(-2000)
   }
@@ -210,7 +210,7 @@ class PostgresNode implements AsyncDisposable {
     })
   }
 
-  /** kill -9 of Patroni and of PostgreSQL. */
+  /** Kills Patroni and PostgreSQL with SIGKILL. */
   async kill(): Promise<void> {
     const child = this.#process
     this.#kill()
@@ -251,7 +251,7 @@ class PostgresNode implements AsyncDisposable {
     return this.#control(args)
   }
 
-  /** Removes what Patroni has in the store. It asks whether that is meant. */
+  /** Removes Patroni's keys from the store, confirming its prompts. */
   remove(): Promise<string> {
     return this.#control(['remove', SCOPE], `${SCOPE}\nYes I am aware\n`)
   }

@@ -24,7 +24,7 @@ interface Sample {
   readonly value: readonly [time: number, value: string]
 }
 
-/** The files of deploy/monitoring, with promtool and with a Prometheus that scrapes three nodes. */
+/** Tests the files in deploy/monitoring with promtool and with a Prometheus that scrapes three nodes. */
 export const prometheus: Suite = {
   name: 'prometheus',
   needs: 'prometheus and promtool, or micromamba to install them',
@@ -85,7 +85,7 @@ async function scrapeCluster(program: string, checks: Checks): Promise<void> {
     for (const { expr, legendFormat = '' } of targets) {
       await checks.check(`the panel "${title}" has data`, async () => {
         const { metric } = await until(expr, async () => {
-          // Rates need requests between two scrapes: some that succeed, and some that fail.
+          // Rates need both successful and failed requests between two scrapes.
           await client.put('key', 'value')
           await assert.rejects(client.get('key', { revision: 1e12 }))
           return (await query(expr.replaceAll('$job', 'balsa').replaceAll('$__rate_interval', '1m')))[0]

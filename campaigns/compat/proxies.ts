@@ -21,30 +21,32 @@ import { programOf, ServerProcess } from './servers.ts'
 import type { Checks, Suite } from './suite.ts'
 
 /**
- * After how much silence these proxies end a stream, in seconds: less than by default, so that nobody has to wait for minutes. A watch
- * without news has a sign of life every two seconds, and after news the first one within four.
+ * The proxies' idle timeout for streams, in seconds. It is below their defaults, so that tests do not take minutes.
+ * An idle watch sends a heartbeat every two seconds, and the first one within four seconds of an event.
  */
 const SILENCE = 6
 
-/** For how long nothing happens in a watch, in milliseconds. */
+/** How long a watch stays idle. */
 const QUIET_MS = 9000
 
 const MOST_BYTES = 1536 * 1024
 
-/** Files of a proxy, and how to have it read them again. */
+/** A proxy's configuration, and how to reload it. */
 interface Running {
   readonly args: readonly string[]
-  /** Has the proxy use its new certificate. */
+  /** Makes the proxy load its new certificate. */
   renew(pid: number): unknown
 }
 
 interface Proxy {
   readonly name: string
-  /** Asks the program for its version. */
+  /** The argument that prints the version. */
   readonly version: string
-  /** The language of its code in docs/deploy.md. */
+  /** The language of its code blocks in docs/deploy.md. */
   readonly language: string
-  /** Writes its files. @param parts the code in docs/deploy.md, with the addresses and files of this test */
+  /**
+   * Writes its config files. @param parts the code blocks from docs/deploy.md, with this test's addresses and paths
+   */
   configure(folder: string, parts: readonly string[]): Running
 }
 
@@ -100,7 +102,7 @@ const PROXIES: readonly Proxy[] = [
     language: 'yaml',
     configure(folder, [own, routes]) {
       const [file, routesFile] = [join(folder, 'traefik.yaml'), join(folder, 'balsa.yaml')]
-      // It would ask its makers for news.
+      // Disable update checks and telemetry.
       const silent = 'global:\n  checkNewVersion: false\n  sendAnonymousUsage: false\n'
       writeFileSync(file, own!.replace('/etc/traefik/balsa.yaml', routesFile) + silent)
       writeFileSync(routesFile, routes!)
@@ -112,7 +114,7 @@ const PROXIES: readonly Proxy[] = [
   },
 ]
 
-/** Each proxy as docs/deploy.md configures it, with TLS in front and nodes without it, and with TLS on both sides. */
+/** Tests each proxy as configured in docs/deploy.md, with TLS terminated at the proxy and with TLS on both sides. */
 export const proxies: readonly Suite[] = PROXIES.map((proxy) => ({
   name: proxy.name,
   needs: `${proxy.name}, or micromamba to install it`,
@@ -125,7 +127,7 @@ export const proxies: readonly Suite[] = PROXIES.map((proxy) => ({
   },
 }))
 
-/** @param areSecure whether the nodes have TLS, too */
+/** @param areSecure whether the nodes use TLS too */
 async function tryProxy(
   proxy: Proxy,
   program: string,
@@ -137,14 +139,14 @@ async function tryProxy(
   const renew = async (who: string): Promise<Certificate> => {
     const pair = await authority.issue(who, { names: ['localhost', '127.0.0.1', 'balsa'] })
     const files = await writeFiles(folder, who, pair, authority.ca)
-    // HAProxy wants both in one file.
+    // HAProxy needs both in one file.
     writeFileSync(join(folder, `${who}.pem`), pair.cert + pair.key)
     return { ...files, serial: new X509Certificate(pair.cert).serialNumber }
   }
   const [own, nodes] = [await renew('proxy'), await renew('nodes')]
   const ca = Buffer.from(authority.ca)
   const [port, nobody] = await reservePorts(2)
-  // Clients may not get around the proxy: nobody is at the address that the nodes tell them.
+  // Clients must not bypass the proxy, so the nodes advertise an address where nothing listens.
   const flags: Flags = {
     '--advertise': `127.0.0.1:${nobody}`,
     ...(areSecure && { '--tls-cert': nodes.cert, '--tls-key': nodes.key }),
@@ -260,7 +262,7 @@ interface Certificate {
   readonly serial: string
 }
 
-/** The code for a proxy in the section of docs/deploy.md, changed as its table says for nodes with TLS. */
+/** A proxy's code blocks from docs/deploy.md, adjusted for TLS nodes as the table there describes. */
 function documented(language: string, isForTls: boolean): string[] {
   const page = readFileSync(new URL('../../docs/deploy.md', import.meta.url), 'utf8')
   const section = page.split(/^## /m).find((part) => part.startsWith('Behind a proxy\n'))!
@@ -276,14 +278,17 @@ function documented(language: string, isForTls: boolean): string[] {
   return changed
 }
 
-/** Asks as browsers and `curl` do, by HTTP/1.1. Resolves to the status and the text. @param body default: only reads */
+/**
+ * Sends an HTTP/1.1 request, like a browser or `curl`. Resolves to the status and body. @param body omit it for a
+ * read
+ */
 async function ask(url: string, ca: Buffer, body?: string): Promise<string> {
   const asking = request(url, { ca, method: body === undefined ? 'GET' : 'POST', agent: false }).end(body)
   const [answer] = (await once(asking, 'response')) as [IncomingMessage]
   return `${answer.statusCode} ${await text(answer)}`
 }
 
-/** The serial number of the certificate that is shown at a port. */
+/** The serial number of the certificate presented on a port. */
 async function serialAt(port: number): Promise<string> {
   const socket = connect({ host: '127.0.0.1', port, rejectUnauthorized: false, ALPNProtocols: ['h2'] })
   try {

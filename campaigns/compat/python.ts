@@ -4,10 +4,10 @@ import { INSTALL_MS, isThere, run } from '../../test/support/programs.ts'
 import { temporaryFolder } from '../../test/support/temporary-folder.ts'
 import { Missing, startNode, type Checks, type Suite } from './suite.ts'
 
-/** The client of OpenStack, which speaks to the JSON gateway. */
+/** OpenStack's client, which uses the JSON gateway. */
 const ETCD3GW = 'etcd3gw==2.8.0'
 
-/** Each package has its tests with it. */
+/** Each package ships with its tests. */
 export const etcd3gw: Suite = {
   name: 'etcd3gw',
   needs: 'Python 3.11 and PyPI',
@@ -26,23 +26,23 @@ export const tooz: Suite = {
     runTests(checks, {
       packages: [
         ...['tooz==9.2.0', ETCD3GW, 'testtools==2.9.2', 'fixtures==4.3.2'],
-        // For other stores. The tests load all drivers.
+        // Drivers for other stores, because the tests load them all.
         ...['sysv_ipc==1.2.0', 'pymemcache==4.0.0', 'redis==8.2.1'],
       ],
       tests: 'tooz.tests.test_coordination.TestAPI',
-      // It connects to a port that may be somebody else's.
+      // It connects to a port that another process may be using.
       leftOut: ['test_connection_error_bad_host'],
     }),
 }
 
 interface PythonTests {
   readonly packages: readonly string[]
-  /** The full name of the class that has them. */
+  /** The fully qualified name of the test class. */
   readonly tests: string
   readonly leftOut?: readonly string[]
 }
 
-/** Most tests wait most of the time, so several run at once. Each has keys of its own. */
+/** The tests mostly wait, so several run concurrently. Each uses its own keys. */
 const PROCESSES = 4
 const TESTS_MS = 5 * 60_000
 const RUNNER = fileURLToPath(new URL('python-tests.py', import.meta.url))
@@ -59,7 +59,7 @@ async function runTests(checks: Checks, { packages, tests, leftOut = [] }: Pytho
       timeoutMs: TESTS_MS,
     }),
   )
-  // Some tests print something, too.
+  // Some tests print other output too.
   const lines = (await Promise.all(parts)).flatMap((text) => text.split('\n'))
   for (const line of lines.filter((each) => each.startsWith('{"name": '))) {
     const { name, problem } = JSON.parse(line) as { name: string; problem?: string }
@@ -67,7 +67,7 @@ async function runTests(checks: Checks, { packages, tests, leftOut = [] }: Pytho
   }
 }
 
-/** Installs packages from PyPI into a folder. @param python for which Python; default: the first in the PATH */
+/** Installs PyPI packages into a directory. @param python the interpreter; defaults to the first on the PATH */
 export async function installPackages(
   folder: string,
   packages: readonly string[],

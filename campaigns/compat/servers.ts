@@ -18,7 +18,7 @@ export async function programOf(name: string, version: string, condaPackage = na
   return join(folder, 'bin', name)
 }
 
-/** Ends with this process, however that ends. */
+/** A server that is stopped when this process exits, for whatever reason. */
 export class ServerProcess implements Disposable {
   readonly #log: string
   readonly #child: ChildProcess
@@ -40,12 +40,12 @@ export class ServerProcess implements Disposable {
     return this.#child.pid!
   }
 
-  /** The end of what it has logged. */
+  /** The tail of its log. */
   get log(): string {
     return readFileSync(this.#log, 'utf8').slice(-2000)
   }
 
-  /** Ends it as a crash would. */
+  /** Kills it, simulating a crash. */
   async kill(): Promise<void> {
     process.off('exit', this.#end)
     if (this.#child.kill('SIGKILL')) await once(this.#child, 'exit')

@@ -1,21 +1,21 @@
 import { TestCluster } from '../../test/support/cluster.ts'
 
-/** A program that was written for etcd, or tests of one. */
+/** A program written for etcd, or its tests. */
 export interface Suite {
   readonly name: string
   readonly needs: string
   /** Takes minutes, and builds programs with Go. */
   readonly isLong?: boolean
-  /** Where Balsa differs on purpose: the names of checks that have to fail, and why they may. */
+  /** Intentional differences: the names of checks that are expected to fail, with the reasons. */
   readonly known?: Readonly<Record<string, string>>
-  /** @throws Missing if this machine does not have what it needs */
+  /** @throws MissingDependencyError if this machine lacks something that the suite needs */
   readonly run: (checks: Checks) => Promise<void>
 }
 
-/** This machine does not have something that a suite needs. That is no failure of Balsa. */
+/** This machine lacks something that a suite needs. This is not a Balsa failure. */
 export class Missing extends Error {}
 
-/** What a suite has found. */
+/** A suite's results. */
 export class Checks {
   passed = 0
   failed = 0
@@ -25,7 +25,7 @@ export class Checks {
     this.#known = known
   }
 
-  /** Tries something, and tells how it went. Resolves to whether it worked. */
+  /** Runs a check and reports the result. Resolves to whether it passed. */
   async check(name: string, attempt: () => unknown): Promise<boolean> {
     try {
       await attempt()
@@ -37,7 +37,7 @@ export class Checks {
     }
   }
 
-  /** Counts something that worked, or did not because of a `problem`. */
+  /** Records a pass, or a failure if `problem` is given. */
   report(name: string, problem?: string): void {
     const reason = this.#known[name]
     if (reason !== undefined && problem !== undefined) {
@@ -55,7 +55,7 @@ export class Checks {
 
 export const ETCD_TIMES = Object.freeze({ heartbeatMs: 100, electionMs: 1000 })
 
-/** A new node, in a process of its own, with the times of etcd. */
+/** Starts a fresh node in its own process, with etcd's timing. */
 export function startNode(): Promise<TestCluster> {
   return TestCluster.start({ nodes: 1, ...ETCD_TIMES })
 }

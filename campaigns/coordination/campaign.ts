@@ -19,10 +19,10 @@ import { FOLDERS, LARGE_KEYS, SMALL_KEYS, WATCHED, write } from './writers.ts'
 const WATCHES = 50
 const CLIENTS = 5
 const WRITERS = 6
-/** Each wants every lock, so 20 wait for one or have it. */
+/** Each contends for every lock, which makes 20 holders and waiters. */
 const PARTICIPANTS = 5
 
-/** Everything has to be there within this time after the last fault, in milliseconds. */
+/** Everything must arrive within this time of the last fault. */
 const PATIENCE_MS = 30_000
 
 const LOOK_MS = 50
@@ -30,18 +30,18 @@ const OBSERVE_MS = 200
 const PROGRESS_MS = 5000
 
 export interface CampaignOptions {
-  /** An empty folder. */
+  /** An empty directory. */
   readonly dir: string
-  /** How long there are faults. */
+  /** How long to inject faults. */
   readonly seconds: number
   readonly seed: number
   readonly say: (line: string) => void
 }
 
-/** Runs everything at once on a cluster of its own, and judges what was seen. */
+/** Runs all workloads concurrently on a dedicated cluster, and checks the observations. */
 export async function runCampaign({ dir, seconds, seed, say }: CampaignOptions): Promise<Check[]> {
   await writeRecipes(dir)
-  // Otherwise each participant would load the compiler first, all at the same time.
+  // Otherwise every participant would load the compiler at the same time.
   for (const folder of [import.meta.dirname, dir]) await eraseAll(folder, new AbortController().signal)
   await using cluster = await FaultyCluster.start(dir)
   const { endpoints } = cluster
@@ -83,11 +83,11 @@ export async function runCampaign({ dir, seconds, seed, say }: CampaignOptions):
     const trouble = cluster.troubles.join(', ') || 'no fault'
     const counts = `${delivered()} changes delivered, ${grants} grants, ${participants.done.size} jobs`
     say(`${Math.round((now() - began) / 1000)} s: ${counts}; ${trouble}`)
-    // A cluster in trouble cannot be asked. The mirrors are compared at the end in any case.
+    // This fails while the cluster is unavailable. The mirrors are compared at the end anyway.
     mirrors.compare().catch(() => {})
   }, PROGRESS_MS)
 
-  /** Waits until something holds, or notes that it does not. */
+  /** Waits for a condition, and records a failure on timeout. */
   async function wait(what: string, holds: () => Promise<boolean> | boolean): Promise<void> {
     await until(what, holds, { patienceMs: PATIENCE_MS }).catch((error: unknown) =>
       failures.push(String(error)),
@@ -142,7 +142,7 @@ export async function runCampaign({ dir, seconds, seed, say }: CampaignOptions):
   }
 }
 
-/** Asks again and again who leads. */
+/** Polls for the current leader. */
 async function observe(client: BalsaClient, signal: AbortSignal): Promise<Observation[]> {
   const observations: Observation[] = []
   while (!signal.aborted) {
@@ -158,7 +158,7 @@ async function observe(client: BalsaClient, signal: AbortSignal): Promise<Observ
   return observations
 }
 
-/** The changes of each key, the oldest first. */
+/** The changes to each key, oldest first. */
 async function historyOf(client: BalsaClient, keys: readonly string[]): Promise<Map<string, Change[]>> {
   const histories = keys.map(async (key): Promise<[string, Change[]]> => {
     const changes: Change[] = []

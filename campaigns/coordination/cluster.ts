@@ -13,10 +13,10 @@ import { until } from '../../test/support/until.ts'
 const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 const NODES = 3
 
-/** The longest wait for the nodes to come back when all faults are over, in milliseconds. */
+/** How long to wait for the nodes to come back after the last fault. */
 const RETURN_MS = 20_000
 
-/** `balsa cluster start` on this machine, and faults for its nodes as `balsa chaos` has them. */
+/** A local `balsa cluster start`, with the node faults of `balsa chaos`. */
 export class FaultyCluster implements AsyncDisposable {
   readonly #process: ChildProcess
   readonly #target: LocalTarget
@@ -62,26 +62,29 @@ export class FaultyCluster implements AsyncDisposable {
     return this.#injector.spans().length
   }
 
-  /** The faults that there are now, in words. */
+  /** Descriptions of the active faults. */
   get troubles(): readonly string[] {
     return this.#injector.current
   }
 
-  /** The node that leads, and its term. Undefined while there is none or a node is paused: clients may not have noticed yet. */
+  /**
+   * The leader and its term. Undefined while there is no leader or a node is paused, which clients may not have
+   * noticed yet.
+   */
   get reign(): string | undefined {
     const leader = this.#watcher.leader()
     const isPaused = this.#injector.current.some((label) => label.endsWith('paused'))
     return leader === undefined || isPaused ? undefined : `${leader.id} in term ${leader.term}`
   }
 
-  /** Kills and pauses nodes, as a seed has it. Then all run again. Rejects if one has ended by itself. */
+  /** Kills and pauses nodes according to a seed, then restores them all. Rejects if one exited unexpectedly. */
   async disturb(seed: number, durationMs: number): Promise<void> {
     const { nodes } = this.#target
     for (const step of randomSchedule({ seed, nodes, kinds: ['kill', 'pause'], durationMs })) {
       if ('waitMs' in step) await sleep(step.waitMs)
       else if ('do' in step)
         await this.#injector.run(step).catch((error: unknown) => {
-          // Nobody leads, for example.
+          // For example, there is no leader.
           if (!(error instanceof FaultsError)) throw error
         })
     }
@@ -91,7 +94,7 @@ export class FaultyCluster implements AsyncDisposable {
     await this.#running('a node did not come back', nodes)
   }
 
-  /** Waits until nodes answer. */
+  /** Waits until the nodes respond. */
   async #running(problem: string, ids: readonly string[]): Promise<void> {
     const isAway = (id: string): boolean => this.#watcher.view(id).role === 'unreachable'
     await until('nodes to respond', () => !ids.some(isAway), {

@@ -4,13 +4,13 @@ import { describeChange } from '../sim/workload/expected-changes.ts'
 
 const LONGEST_WORDS = 300
 
-/** All changes of one revision that a watch delivered together, in words. */
+/** The changes of one revision that a watch delivered together, as text. */
 export interface Delivery {
   readonly revision: number
   readonly changes: readonly string[]
 }
 
-/** Everything that may be asked of a watch. */
+/** What a watch is expected to deliver. */
 export interface Wanted {
   readonly has: (key: string) => boolean
   readonly previous: boolean
@@ -19,19 +19,19 @@ export interface Wanted {
   readonly last: number
 }
 
-/** Puts changes of one revision into words, in the order of their keys: a transaction changes them all at once. */
+/** Formats one revision's changes in key order, since a transaction applies them atomically. */
 export function deliveryOf(changes: readonly Change[]): Delivery {
   return { revision: changes[0]!.revision, changes: changes.map(shortWords).sort() }
 }
 
-/** So many of them are kept that the text of a long one has to be replaced by its hash. */
+/** Many of these are kept, so long text is replaced by its hash. */
 function shortWords(change: Change): string {
   const words = describeChange(change)
   if (words.length <= LONGEST_WORDS) return words
   return `${words.slice(0, 40)}… (SHA-1 ${createHash('sha1').update(words).digest('hex')})`
 }
 
-/** The deliveries that a watch should have made. `history` has the changes of each key, the oldest first. */
+/** The deliveries that a watch should have made. `history` holds each key's changes, oldest first. */
 export function expectedDeliveries(
   history: ReadonlyMap<string, readonly Change[]>,
   { has, previous, first, last }: Wanted,
@@ -51,7 +51,7 @@ export function expectedDeliveries(
   return Array.from(byRevision.values(), deliveryOf).sort((a, b) => a.revision - b.revision)
 }
 
-/** Says where deliveries first differ from what was expected: something is missing, too much, or not the same. */
+/** Describes the first delivery that is missing, extra or different. */
 export function firstDifference(
   found: readonly Delivery[],
   expected: readonly Delivery[],

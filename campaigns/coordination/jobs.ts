@@ -3,7 +3,7 @@ import { type BalsaClient, BalsaError } from '../../src/index.ts'
 
 const PAUSE_MS = 400
 
-/** Puts one job after the other, until the signal is aborted. Resolves to those that are there for certain. */
+/** Enqueues jobs until the signal is aborted. Resolves to those that were definitely enqueued. */
 export async function putJobs(client: BalsaClient, signal: AbortSignal): Promise<string[]> {
   const jobs: string[] = []
   for (let number = 1; !signal.aborted; number++) {

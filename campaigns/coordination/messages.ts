@@ -1,21 +1,21 @@
-/** The time to live of all leases of the campaign, in milliseconds. */
+/** The TTL of every lease in the campaign. */
 export const TTL_MS = 3000
 
-/** The number of locks. Each participant wants each of them all the time. */
+/** The number of locks. Every participant contends for all of them continuously. */
 export const LOCKS = 4
 
-/** What a participant is told when it starts. */
+/** A participant's startup configuration. */
 export interface Part {
   readonly name: string
   readonly seed: number
   readonly endpoints: readonly string[]
-  /** The folder with the recipes of the documentation as modules. */
+  /** The directory with the documentation's recipes as modules. */
   readonly recipes: string
 }
 
-/** News from a participant. Times are those of `now()`. */
+/** An event from a participant. Times come from `now()`. */
 export type News =
-  /** It has a resource from now on. `tenure` is a number for `left`. */
+  /** It acquired a resource. `tenure` is the id that `left` refers to. */
   | {
       readonly type: 'has'
       readonly tenure: number
@@ -23,12 +23,12 @@ export type News =
       readonly token?: number | undefined
       readonly at: number
     }
-  /** It begins to give the resource back, or has lost it. `taken`: it had still counted on it. */
+  /** It is releasing the resource, or has lost it. `taken` means that it still relied on it. */
   | { readonly type: 'left'; readonly tenure: number; readonly at: number; readonly taken: boolean }
   | { readonly type: 'done'; readonly job: string }
-  /** It stood still. */
+  /** It stalled. */
   | { readonly type: 'stalled'; readonly from: number; readonly until: number }
-  /** It reads a register, or writes `value` to it. The answer is `Answer`. */
+  /** It reads a register, or writes `value` to it. The response is a `RegisterResponse`. */
   | {
       readonly type: 'visit'
       readonly id: number
@@ -38,7 +38,7 @@ export type News =
       readonly at: number
     }
 
-/** The answer to a visit: the value of the register; undefined if the token is too old. */
+/** The response to a register access: the value, or undefined if the token is stale. */
 export interface Answer {
   readonly id: number
   readonly value: number | undefined

@@ -1,6 +1,6 @@
 import type { BalsaClient, Entry, Mirror, Range } from '../../src/index.ts'
 
-/** Compares mirrors with scans, at the revision that each mirror has. */
+/** Compares each mirror with a scan at the mirror's revision. */
 export class Mirrors {
   readonly #client: BalsaClient
   readonly #mirrors: readonly (readonly [Range, Mirror])[]
@@ -17,12 +17,12 @@ export class Mirrors {
     return new Mirrors(client, await Promise.all(mirrors))
   }
 
-  /** True if all show the store as it was at this revision or later. */
+  /** True if all mirrors have reached this revision. */
   have(revision: number): boolean {
     return this.#mirrors.every(([, mirror]) => mirror.revision >= revision)
   }
 
-  /** Rejects with the errors of a scan. */
+  /** Rejects if a scan fails. */
   async compare(): Promise<void> {
     for (const [range, mirror] of this.#mirrors) {
       const { revision } = mirror

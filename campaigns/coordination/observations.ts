@@ -1,14 +1,14 @@
 import { type Span, type Stalls, sureSpan, type Tenure } from './tenures.ts'
 
-/** An answer to the question who leads, with the time that it took. */
+/** One `leaderOf` result, with the time span of the call. */
 export interface Observation extends Span {
-  /** Of the place that was first. */
+  /** The token of the first candidate in the queue. */
   readonly token: number
 }
 
 /**
- * Finds answers that were out of date: somebody led with a greater token before the question, or an earlier answer had one.
- * @param observations of one observer, in order
+ * Finds stale results: a leader with a higher token existed before the call, or an earlier result had a higher token.
+ * @param observations from one observer, in order
  */
 export function staleAnswers(
   observations: readonly Observation[],

@@ -7,15 +7,17 @@ import { type Answer, LOCKS, type News, type Part, TTL_MS } from './messages.ts'
 import { now } from './tenures.ts'
 
 /**
- * One process that takes part: it wants every lock, stands for election and does jobs, all at the same time. It may be killed or paused
- * at any moment. It tells the campaign what it believes to have, and ends with the first message.
+ * A participant process. It concurrently contends for every lock, campaigns in the election and runs jobs, and may be
+ * killed or paused at any time. It reports what it believes it holds, and exits on the first message.
  */
 
-/** How often it looks whether it stood still, and the delay that counts, in milliseconds. Leases leave a tenth of their time for it. */
+/**
+ * How often to check for a stall, and the delay that counts as one. Leases reserve a tenth of their TTL for stalls.
+ */
 const LOOK_MS = 20
 const STALL_MS = TTL_MS / 20
 
-/** The recipe's own leases would live for ten seconds. */
+/** Shortens the recipe's leases, which would otherwise last ten seconds. */
 class PromptClient extends BalsaClient {
   override lease(options: Parameters<BalsaClient['lease']>[0]): ReturnType<BalsaClient['lease']> {
     return super.lease({ ...options, ttlMs: TTL_MS })
@@ -39,18 +41,18 @@ const visits = new Map<number, (value: number | undefined) => void>()
 let lastId = 0
 
 function tell(news: News): void {
-  // The campaign may be gone already.
+  // The campaign may have exited already.
   if (process.connected) process.send!(news)
 }
 
-/** Reads a register in the campaign, or writes to it. Resolves to undefined if it refuses the token. */
+/** Reads or writes a register in the campaign process. Resolves to undefined if the token is refused. */
 function visit(register: string, token: number, value?: number): Promise<number | undefined> {
   const id = ++lastId
   tell({ type: 'visit', id, register, token, at: now(), ...(value !== undefined && { value }) })
   return new Promise((resolve) => visits.set(id, resolve))
 }
 
-/** Tells that a resource is there until the returned function is called or the signal is aborted. */
+/** Reports a resource as held until the returned function is called or the signal is aborted. */
 function has(resource: string, signal: AbortSignal, token?: number): () => void {
   const tenure = ++lastId
   tell({ type: 'has', tenure, resource, token, at: now() })
@@ -58,7 +60,7 @@ function has(resource: string, signal: AbortSignal, token?: number): () => void 
     signal.removeEventListener('abort', lost)
     tell({ type: 'left', tenure, at: now(), taken })
   }
-  // If the lease could not be renewed in time, the client has noticed that by itself.
+  // If the lease was not renewed in time, the client noticed the loss itself.
   const lost = (): void => left(!(signal.reason instanceof TimeoutError))
   signal.addEventListener('abort', lost)
   if (signal.aborted) lost()
@@ -67,12 +69,12 @@ function has(resource: string, signal: AbortSignal, token?: number): () => void 
   }
 }
 
-/** Lets time pass, but not after the end. */
+/** Sleeps, but returns early on shutdown. */
 async function pass(ms: number): Promise<void> {
   await sleep(ms, undefined, { signal: stop.signal }).catch(() => {})
 }
 
-/** Does something again and again, also when the cluster is in trouble. */
+/** Repeats a task, even while the cluster is unavailable. */
 async function again(what: () => Promise<void>): Promise<void> {
   while (!stop.signal.aborted) {
     try {
@@ -84,7 +86,7 @@ async function again(what: () => Promise<void>): Promise<void> {
   }
 }
 
-/** Adds one to a register under its lock. Mostly that is quick, but some take longer than a lease lives. */
+/** Increments a register under its lock. This is usually quick, but sometimes outlasts the lease's TTL. */
 async function count(register: string): Promise<void> {
   const lock = await client.lock(`locks/${register}`, { ttlMs: TTL_MS, signal: stop.signal })
   const left = has(register, lock.signal, lock.token)
@@ -95,7 +97,7 @@ async function count(register: string): Promise<void> {
   await lock.release()
 }
 
-/** Leads for so long that the nodes have several leaders meanwhile. */
+/** Leads long enough to span several Raft leader changes. */
 async function lead(): Promise<void> {
   const options = { value: name, ttlMs: TTL_MS, signal: stop.signal }
   const leadership = await client.elect('election', options)

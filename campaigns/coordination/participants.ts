@@ -10,7 +10,7 @@ import { now, type Span, type Tenure } from './tenures.ts'
 
 const PROGRAM = fileURLToPath(new URL('participant.ts', import.meta.url))
 
-/** The time between two faults, and the length of a pause, in milliseconds. Some pauses are longer than a lease. */
+/** The time between faults, and the length of a pause. Some pauses outlast a lease. */
 const CALM_MS = [5000, 8000] as const
 const PAUSE_MS = [1000, 5000] as const
 
@@ -18,11 +18,11 @@ interface Running {
   readonly name: string
   readonly process: ChildProcess
   readonly tenures: Map<number, Tenure>
-  /** True once it has told anything. */
+  /** True once it has reported an event. */
   isBusy: boolean
 }
 
-/** The processes that take part, and what they told. Each is killed or paused now and then. */
+/** The participant processes and their reports. Each is killed or paused occasionally. */
 export class Participants {
   readonly registers = new Registers()
   readonly stalls = new Map<string, Span[]>()
@@ -34,9 +34,9 @@ export class Participants {
   #started = 0
   kills = 0
   pauses = 0
-  /** Grows with each fault and with the end of each. */
+  /** Incremented whenever a fault starts or ends. */
   changes = 0
-  /** Participants that ended although nobody killed them. */
+  /** Participants that exited without being killed. */
   readonly deaths: string[] = []
 
   constructor(count: number, part: Omit<Part, 'name'>) {
@@ -44,19 +44,19 @@ export class Participants {
     this.#running = Array.from({ length: count }, () => this.#start())
   }
 
-  /** True if all have begun. */
+  /** True if all have started working. */
   get areBusy(): boolean {
     return this.#running.every(({ isBusy }) => isBusy)
   }
 
-  /** All tenures so far. Those that go on end now. */
+  /** All tenures so far. Ongoing ones are treated as ending now. */
   get tenures(): Tenure[] {
     const until = now()
     const open = this.#running.flatMap(({ tenures }) => Array.from(tenures.values()))
     return [...this.#tenures, ...open.map((tenure) => ({ ...tenure, until }))]
   }
 
-  /** Kills or pauses one after the other, until the signal is aborted. */
+  /** Kills or pauses one participant at a time until the signal is aborted. */
   async disturb(dice: Dice, signal: AbortSignal): Promise<void> {
     const pass = (ms: number): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {})
     for (;;) {
@@ -78,14 +78,14 @@ export class Participants {
     }
   }
 
-  /** Lets all give back what they have, and end. */
+  /** Tells all participants to release what they hold and exit. */
   async stop(): Promise<void> {
     const ended = this.#running.map(({ process }) => once(process, 'exit'))
     for (const { process } of this.#running) process.send('stop')
     await Promise.all(ended)
   }
 
-  /** Ends all at once. */
+  /** Kills all participants immediately. */
   [Symbol.dispose](): void {
     for (const { process } of this.#running) process.kill('SIGKILL')
   }
@@ -105,7 +105,7 @@ export class Participants {
   async #kill({ process, tenures }: Running): Promise<void> {
     this.kills++
     this.changes++
-    // What it told before arrives until the channel closes.
+    // Earlier reports keep arriving until the channel closes.
     const closed = once(process, 'close')
     const until = now()
     process.kill('SIGKILL')

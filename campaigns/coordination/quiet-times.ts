@@ -1,12 +1,12 @@
 import { now, type Span } from './tenures.ts'
 
-/** The times in which nothing changed that could hold anybody up. */
+/** Tracks the periods without any change that could delay a participant. */
 export class QuietTimes {
   readonly #ended: Span[] = []
   #state: string | undefined
   #since = now()
 
-  /** Takes the state of things, which is asked often. Undefined: there is trouble. */
+  /** Records the current state, which is polled often. Undefined means that a fault is active. */
   note(state: string | undefined): void {
     if (state === this.#state) return
     if (this.#state !== undefined) this.#ended.push({ from: this.#since, until: now() })

@@ -1,16 +1,18 @@
-/** A write or read that came with a token that was too old. */
+/** A read or write with a stale token. */
 export interface Refusal {
   readonly register: string
   readonly token: number
   readonly at: number
 }
 
-/** The outside world that the locks protect: numbers that refuse whoever comes with an older token than they have seen. */
+/**
+ * The external resource that the locks protect: counters that refuse any token older than the newest they have seen.
+ */
 export class Registers {
   readonly #registers = new Map<string, { value: number; newest: number; writes: number }>()
   readonly refusals: Refusal[] = []
 
-  /** Reads a register, or writes `value`. Returns what it is then; undefined if the token is too old. */
+  /** Reads a register, or writes `value`. Returns the resulting value, or undefined if the token is stale. */
   visit(register: string, token: number, value: number | undefined, at: number): number | undefined {
     const found = this.#registers.get(register) ?? { value: 0, newest: 0, writes: 0 }
     this.#registers.set(register, found)
@@ -26,7 +28,9 @@ export class Registers {
     return found.value
   }
 
-  /** Each accepted write added one to what its holder had read. If one was overwritten, the number is too small. */
+  /**
+   * Each accepted write incremented the value that its holder had read, so a lost write leaves the counter too low.
+   */
   lostWrites(): string[] {
     const lost = [...this.#registers].filter(([, { value, writes }]) => value !== writes)
     return lost.map(([name, { value, writes }]) => `${name} is ${value} after ${writes} writes`)

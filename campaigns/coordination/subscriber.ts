@@ -4,15 +4,15 @@ import type { Dice } from '../sim/engine/dice.ts'
 import { type Delivery, deliveryOf, type Wanted } from './deliveries.ts'
 import { FOLDERS, SMALL_KEYS, WATCHED } from './writers.ts'
 
-/** The ways to read: at once, slowly, not at all for long, or by one watch after the other. */
+/** How to consume: immediately, slowly, after a long sleep, or through a series of resumed watches. */
 const MANNERS = Object.freeze(['steady', 'slow', 'asleep', 'resuming'] as const)
 
 const SLOW_MS = 30
 const ASLEEP_MS = 25_000
-/** The time after which a watch ends and the next one goes on, in milliseconds. */
+/** How long a watch runs before the next one resumes from it. */
 const RESUME_MS = [200, 6000] as const
 
-/** Watches a range that chance has chosen, and keeps what is delivered. */
+/** Watches a random range and records the deliveries. */
 export class Subscriber {
   readonly deliveries: Delivery[] = []
   readonly #client: BalsaClient
@@ -24,10 +24,10 @@ export class Subscriber {
   readonly #done: Promise<void>
   #isOver = false
   #watch!: Watch
-  /** The first revision that is wanted. Undefined until that is known. */
+  /** The first expected revision, or undefined until it is known. */
   #first: number | undefined
 
-  /** @param first the first revision that is wanted; undefined: from now on */
+  /** @param first the first expected revision, or undefined to start from now */
   constructor(client: BalsaClient, dice: Dice, first: number | undefined) {
     this.#client = client
     this.#dice = dice
@@ -48,12 +48,12 @@ export class Subscriber {
     return this.#watch.revision >= revision
   }
 
-  /** Reads what is left without rest. */
+  /** Consumes the remaining events without pausing. */
   hurry(): void {
     this.#hurry.abort()
   }
 
-  /** Ends the watch. Resolves to what should have been delivered. */
+  /** Ends the watch. Resolves to what it should have delivered. */
   async end(last: number): Promise<Wanted> {
     this.#isOver = true
     this.#watch.close()

@@ -1,4 +1,4 @@
-/** A time in milliseconds, by the clock that all processes of a machine share. */
+/** The time in milliseconds, on a clock shared by all processes on the machine. */
 export function now(): number {
   return Number(process.hrtime.bigint()) / 1e6
 }
@@ -8,26 +8,26 @@ export interface Span {
   readonly until: number
 }
 
-/** The time during which a process believed that it alone had something: a lock, the leadership or a job. */
+/** A period in which a process believed that it exclusively held a lock, the leadership or a job. */
 export interface Tenure extends Span {
   readonly resource: string
   /** The process. */
   readonly holder: string
   /** The fencing token. Jobs have none. */
   readonly token?: number | undefined
-  /** True if the nodes took it away while the process counted on it. */
+  /** True if the cluster revoked it while the process still relied on it. */
   readonly taken?: boolean
 }
 
-/** For each process, the times in which it stood still: it was paused, or had no processor. */
+/** The periods in which each process stalled because it was paused or starved of CPU. */
 export type Stalls = ReadonlyMap<string, readonly Span[]>
 
-/** A process that has stood still may go on with what it had received before, for this long, in milliseconds. */
+/** How long after a stall a process may still act on what it received before. */
 const AFTER_STALL_MS = 100
 
 /**
- * The part of a tenure for which its holder must have been right. A process that stood still finds out too late that its time is over,
- * so nothing counts from then on. Undefined if it stood still just before the tenure began.
+ * The part of a tenure in which the holder's belief must have been correct. A stalled process learns too late that
+ * its tenure has ended, so nothing after a stall counts. Undefined if it stalled just before the tenure started.
  */
 export function sureSpan(tenure: Tenure, stalls: Stalls): Span | undefined {
   let { until } = tenure
@@ -38,7 +38,7 @@ export function sureSpan(tenure: Tenure, stalls: Stalls): Span | undefined {
   return { from: tenure.from, until }
 }
 
-/** Finds the resources that two had at a time, and tokens that did not grow. Returns a line for each. */
+/** Finds resources with two simultaneous holders, and tokens that did not increase. Returns one line for each. */
 export function conflicts(tenures: readonly Tenure[], stalls: Stalls): string[] {
   const problems: string[] = []
   const last = new Map<string, Tenure>()
@@ -60,7 +60,7 @@ export function conflicts(tenures: readonly Tenure[], stalls: Stalls): string[] 
   return problems
 }
 
-/** Finds processes that lost something although they had counted on it, and did not stand still. */
+/** Finds processes that lost a resource they relied on without having stalled. */
 export function thefts(tenures: readonly Tenure[], stalls: Stalls): string[] {
   return tenures
     .filter((tenure) => tenure.taken && sureSpan(tenure, stalls)?.until === tenure.until)
@@ -71,7 +71,7 @@ function inWords({ holder, token }: Tenure): string {
   return token === undefined ? holder : `${holder} (token ${token})`
 }
 
-/** The times between the first tenure and `end` in which nobody had the resource. */
+/** The periods between the first tenure and `end` in which the resource had no holder. */
 export function gaps(tenures: readonly Tenure[], end: number): Span[] {
   const found: Span[] = []
   let until = Infinity
@@ -82,7 +82,7 @@ export function gaps(tenures: readonly Tenure[], end: number): Span[] {
   return found
 }
 
-/** The longest time, in milliseconds, that any of the spans has in common with any of the others. */
+/** The longest overlap between any of `spans` and any of `others`, in milliseconds. */
 export function longestOverlap(spans: readonly Span[], others: readonly Span[]): number {
   let longest = 0
   for (const one of spans)

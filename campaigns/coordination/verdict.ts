@@ -13,26 +13,29 @@ import {
   thefts,
 } from './tenures.ts'
 
-/** The nodes end a lease this late at most, in milliseconds. */
+/** The maximum delay in expiring a lease. */
 const LATE_MS = 500
 
-/** When a lease has ended, the next one needs this many calls to know that it has the lock, and each takes this long at least. */
+/**
+ * After a lease expires, the next waiter needs this many calls to learn that it holds the lock. Each is allowed at
+ * least `CALL_MS`.
+ */
 const CALLS = 4
 const CALL_MS = 250
 
-/** Everything that was seen in a run. */
+/** Everything observed in a run. */
 export interface Seen {
   readonly watches: readonly {
     readonly name: string
     readonly found: readonly Delivery[]
     readonly expected: readonly Delivery[]
   }[]
-  /** Of locks, the election and jobs. */
+  /** For locks, the election and jobs. */
   readonly tenures: readonly Tenure[]
   readonly stalls: Stalls
-  /** The times in which nothing changed that could hold anybody up. */
+  /** The periods without any change that could delay a participant. */
   readonly quiet: readonly Span[]
-  /** The time until which somebody wanted each lock. */
+  /** The time until which every lock had a contender. */
   readonly end: number
   readonly refusals: readonly Refusal[]
   /** Registers in which a write was overwritten. */
@@ -41,16 +44,16 @@ export interface Seen {
   readonly jobs: {
     readonly put: readonly string[]
     readonly done: ReadonlySet<string>
-    /** The number of keys that were left in the queue. */
+    /** The number of keys left in the queue. */
     readonly left: number
   }
-  /** Mirrors that were not like a scan. */
+  /** Mirrors that differed from a scan. */
   readonly differences: readonly string[]
-  /** Processes that ended by themselves, and waits in vain. */
+  /** Unexpected process exits and timed-out waits. */
   readonly failures: readonly string[]
 }
 
-/** A promise that was checked, with everything that contradicts it. */
+/** A checked guarantee and its violations. */
 export interface Check {
   readonly name: string
   readonly problems: readonly string[]
@@ -88,7 +91,7 @@ export function judge(seen: Seen): Check[] {
 
 /**
  * The longest time without a holder, in milliseconds, for each lock and the election.
- * @param during counts only what lies in one of these times
+ * @param during count only the time within these periods
  */
 export function longestWaits(
   { tenures, end }: Pick<Seen, 'tenures' | 'end'>,
@@ -105,7 +108,7 @@ export function longestWaits(
   return new Map(Array.from(byResource, ([resource, some]) => [resource, longest(some)]))
 }
 
-/** On a busy machine everything takes longer. The calls of the observer, which need no lease, say how much. */
+/** Everything is slower on a busy machine. The observer's calls, which need no lease, show by how much. */
 function longWaits(seen: Seen): string[] {
   const callMs = Math.max(CALL_MS, longestOverlap(seen.observations, seen.quiet))
   const bound = TTL_MS + LATE_MS + CALLS * callMs
@@ -114,7 +117,7 @@ function longWaits(seen: Seen): string[] {
     .map(([resource, ms]) => `${resource} had no holder for ${ms} ms during a quiet period`)
 }
 
-/** Registers may refuse a process that has lost its lock, but not one that has it. */
+/** Registers may refuse a process that has lost its lock, but not one that holds it. */
 function wrongRefusals({ refusals, tenures, stalls }: Seen): string[] {
   return refusals
     .filter(({ register, token, at }) => {

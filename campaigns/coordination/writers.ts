@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { type BalsaClient, BalsaError } from '../../src/index.ts'
 import type { Dice } from '../sim/engine/dice.ts'
 
-/** All keys that are watched begin with this. */
+/** The prefix of all watched keys. */
 export const WATCHED = 'watched/'
 
 /** Most writes go to a few keys in each of these. */
@@ -11,8 +11,8 @@ const KEYS_PER_FOLDER = 8
 export const SMALL_KEYS = Object.freeze(FOLDERS.flatMap(keysIn))
 
 /**
- * Now and then, these are changed at once. That is too much for one message to a watcher, and soon more than a client keeps for one
- * that does not read.
+ * These are occasionally changed atomically. That exceeds one watch message, and soon exceeds what a client buffers
+ * for a stalled consumer.
  */
 export const LARGE_KEYS = Object.freeze(Array.from({ length: 1000 }, (_, i) => `${WATCHED}bulk/${i}`))
 const LARGE_VALUE = 'x'.repeat(1200)
@@ -24,7 +24,7 @@ function keysIn(folder: string): string[] {
   return Array.from({ length: KEYS_PER_FOLDER }, (_, i) => `${WATCHED}${folder}/${i}`)
 }
 
-/** Changes the watched keys in every way that there is, until the signal is aborted. */
+/** Changes the watched keys with every kind of write until the signal is aborted. */
 export async function write(client: BalsaClient, dice: Dice, signal: AbortSignal): Promise<void> {
   for (let number = 1; !signal.aborted; number++) {
     try {

@@ -10,17 +10,17 @@ import { makeImage, type Image } from './images.ts'
 export type Verdict = 'detected' | 'harmless' | 'missed'
 
 export interface Outcome extends Corruption {
-  /** With the seed, what replays it. */
+  /** Together with the seed, identifies the case for replay. */
   readonly number: number
   readonly verdict: Verdict
-  /** The error, or in what the content differs. */
+  /** The error, or how the content differs. */
   readonly detail: string
 }
 
 export interface CampaignOptions {
   readonly seed: number
   readonly count: number
-  /** Only this one. */
+  /** Run only this case. */
   readonly only?: number | undefined
   readonly onOutcome?: (outcome: Outcome) => void
 }
@@ -29,8 +29,8 @@ export interface CampaignOptions {
 const REFUSALS: readonly number[] = [4, 7]
 
 /**
- * Damages copies of a data directory, a file at a time, and opens each as a node does before it serves: either it
- * refuses, or the complete logical content must be what it was.
+ * Damages copies of a data directory, one file at a time, and opens each as a starting node would. The node must
+ * either refuse it or find the logical content unchanged.
  */
 export async function runCampaign(options: CampaignOptions): Promise<Outcome[]> {
   const { seed, count, only } = options
@@ -79,7 +79,7 @@ async function runCase(
   }
 }
 
-/** LevelDB never writes to a table again, so those can be shared. */
+/** LevelDB tables are immutable, so copies can share them. */
 function copyImage(from: string, to: string): void {
   mkdirSync(to)
   for (const entry of readdirSync(from, { withFileTypes: true })) {

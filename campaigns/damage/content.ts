@@ -14,14 +14,14 @@ export function configFor(directory: string): NodeConfig {
   return resolveConfig({ flags: { id: 'n1', data: directory, peers: MEMBERS } }).config
 }
 
-/** Opens and verifies a data directory as a node does before it serves. Throws a StopError. */
+/** Opens and verifies a data directory as a starting node would. Throws a StopError. */
 export async function load(directory: string): Promise<LoadedReplica> {
   const config = configFor(directory)
   const disk = await NodeDisk.open(directory)
   return loadReplica(config, { disk, clock: systemClock(), logger: pino({ level: 'silent' }) })
 }
 
-/** Parts of what a directory holds, each as a digest of all of it. */
+/** A digest of each part of a directory's content. */
 export interface Content {
   readonly identity: string
   readonly peers: string
@@ -47,7 +47,7 @@ export async function contentOf(directory: string): Promise<Content> {
   }
 }
 
-/** Applies the rest of the log, up to some entry at most, and writes the checkpoint of it. */
+/** Applies the rest of the log, optionally up to a given entry, and writes a checkpoint. */
 export async function replay(
   { directory, machine, recovered }: LoadedReplica,
   upTo = Infinity,
@@ -75,8 +75,8 @@ async function logOf({ directory, recovered }: LoadedReplica): Promise<string> {
 }
 
 /**
- * Everything in the state. How changes lie in rows, and which of them are there that nobody can read any more, depends on
- * when checkpoints were made; what can be read does not.
+ * The entire readable state. Row layout and leftover unreadable changes depend on when checkpoints were taken, but
+ * the readable content does not.
  */
 async function stateOf({ directory, machine }: LoadedReplica): Promise<string> {
   const hash = createHash('sha256').update(machine.stateHash())
@@ -93,7 +93,7 @@ async function stateOf({ directory, machine }: LoadedReplica): Promise<string> {
   return hash.update(JSON.stringify(readable(changes, machine.compactedRevision))).digest('hex')
 }
 
-/** The changes after the compaction, and what each key was at it, in order. */
+/** The changes after the compaction, plus each key's state at the compaction, in order. */
 function readable(changes: readonly StoredChange[], compactedRevision: number): StoredChange[] {
   const sorted = changes.toSorted((a, b) => a.revision - b.revision || (a.key < b.key ? -1 : 1))
   const base = new Map(

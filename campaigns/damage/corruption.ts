@@ -3,7 +3,7 @@ import * as path from 'node:path'
 import type { Dice } from '../sim/engine/dice.ts'
 import type { Image } from './images.ts'
 
-/** Classes of files, each with the files of a data directory that are in it. */
+/** File classes, each with a function that lists its files in a data directory. */
 export const FILE_CLASSES: Readonly<Record<string, (directory: string) => string[]>> = Object.freeze({
   'log WAL': (directory) => filesOf(directory, /^log$/, /\.log$/),
   'log tables': (directory) => filesOf(directory, /^log$/, /\.ldb$/),
@@ -20,9 +20,9 @@ export const FILE_CLASSES: Readonly<Record<string, (directory: string) => string
 /** One change to one file. */
 export interface Corruption {
   readonly fileClass: string
-  /** Below the data directory. */
+  /** Relative to the data directory. */
   readonly file: string
-  /** What was done to it, in words. */
+  /** A description of the damage. */
   readonly what: string
 }
 
@@ -34,7 +34,7 @@ interface Target {
   readonly siblings: readonly string[]
 }
 
-/** Does something to the file; returns what, or undefined where that cannot be done to this file. */
+/** Damages the file and returns a description, or undefined if this kind does not apply to the file. */
 type Kind = (target: Target, dice: Dice) => string | undefined
 
 const KINDS: readonly Kind[] = Object.freeze([
@@ -58,7 +58,7 @@ export function corrupt(directory: string, image: Image, fileClass: string, dice
   const file = dice.pick(siblings)
   const location = path.join(directory, file)
   for (;;) {
-    // Read anew: a kind that does not apply leaves it as it was.
+    // Read it again; a kind that does not apply leaves it unchanged.
     const target = { file, location, bytes: readFileSync(location), image, siblings }
     const what = dice.pick(KINDS)(target, dice)
     if (what !== undefined) return { fileClass, file, what }
@@ -73,7 +73,7 @@ function filesOf(directory: string, database: RegExp, file: RegExp): string[] {
     .sort()
 }
 
-/** Links to the image's files must not be written through. */
+/** Avoids writing through links to the image's files. */
 function replace({ location }: Target, bytes: Uint8Array): void {
   rmSync(location)
   writeFileSync(location, bytes)

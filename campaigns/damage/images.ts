@@ -9,14 +9,14 @@ import type { Operation } from '../../src/wire/types.ts'
 import { Dice } from '../sim/engine/dice.ts'
 import { load, replay } from './content.ts'
 
-/** A data directory as a crash leaves it, and copies of it from before. */
+/** A data directory as left by a crash, with earlier copies of it. */
 export interface Image {
   readonly directory: string
   /** Oldest first. */
   readonly older: readonly string[]
 }
 
-/** So many starts, each of which leaves a table in both databases and a new MANIFEST. */
+/** Each start leaves a table in both databases and a new MANIFEST. */
 const STARTS = 6
 const BATCHES = 12
 const ENTRIES = 25
@@ -24,8 +24,8 @@ const ENTRIES = 25
 const NO_SESSION = { session: 0, sequence: 0, firstUnacked: 0 }
 
 /**
- * Makes a data directory with something in every kind of file: it is started several times, written to, checkpointed
- * and, at the end, left as `kill -9` would leave it.
+ * Creates a data directory with content in every kind of file. It is opened several times, written to, checkpointed,
+ * and finally left as `kill -9` would leave it.
  */
 export async function makeImage(parent: string, seed: number, starts = STARTS): Promise<Image> {
   const work = path.join(parent, 'work')
@@ -51,7 +51,7 @@ export async function makeImage(parent: string, seed: number, starts = STARTS): 
   return { directory, older }
 }
 
-/** Some entries in one batch, applied as if they were committed. */
+/** Appends a batch of entries and applies them as if committed. */
 export async function append(
   loaded: LoadedReplica,
   last: LogPosition,
@@ -66,7 +66,7 @@ export async function append(
   return machine.applied
 }
 
-/** Writes a checkpoint, with what was cleaned since the last one. */
+/** Writes a checkpoint, including the rows cleaned since the last one. */
 async function checkpoint({ directory, machine }: LoadedReplica): Promise<void> {
   while (machine.tidy()) continue
   const frozen = machine.freeze()
@@ -92,12 +92,12 @@ function proposals(last: LogPosition, revision: number, dice: Dice): Proposal[] 
 function operation(dice: Dice): Operation {
   const key = Buffer.from(`key/${dice.below(400)}`)
   if (dice.chance(0.15)) return { type: 'delete', key }
-  // Half of it compresses, so that both kinds of blocks are met.
+  // Half of it is compressible, so that both kinds of blocks occur.
   const value = Buffer.from(Array.from({ length: dice.below(300) }, (_, i) => (i % 2 ? 46 : dice.below(256))))
   return { type: 'put', key, value }
 }
 
-/** Removes tables that are not part of the database any more: damage to them would tell nothing. */
+/** Removes obsolete tables, since damaging them would prove nothing. */
 async function tidyUp(directory: string): Promise<void> {
   const { tables } = await readLiveFiles(directory, () => {})
   for (const file of readdirSync(directory)) {
@@ -106,7 +106,7 @@ async function tidyUp(directory: string): Promise<void> {
   }
 }
 
-/** Copies a directory as it is at one moment: again where LevelDB tidied up meanwhile. */
+/** Takes a consistent copy of a directory, retrying if LevelDB changed its files in the meantime. */
 function copy(from: string, to: string): string {
   for (;;) {
     const before = listing(from)

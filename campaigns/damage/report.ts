@@ -1,7 +1,7 @@
 import type { Outcome, Verdict } from './campaign.ts'
 import { FILE_CLASSES } from './corruption.ts'
 
-/** What a campaign found, by class of file. */
+/** A campaign's results by file class. */
 export function table(outcomes: readonly Outcome[]): string {
   const rows = Object.keys(FILE_CLASSES).map((fileClass) => {
     const of = outcomes.filter((outcome) => outcome.fileClass === fileClass)
@@ -14,7 +14,7 @@ export function table(outcomes: readonly Outcome[]): string {
     .join('\n')
 }
 
-/** For whoever counts. */
+/** The summary line that scripts parse. */
 export function lastLine(outcomes: readonly Outcome[]): string {
   const [detected, harmless, missed] = [
     count(outcomes, 'detected'),

@@ -5,7 +5,7 @@ import { ResourceExhaustedError } from '../../src/index.ts'
 import { SmallDisk } from '../../test/cluster/support/small-disk.ts'
 import { TestCluster, type TestNode } from '../../test/support/cluster.ts'
 
-/** One of three nodes has a small disk and no guard. */
+/** One of three nodes has a small disk and no free-space guard. */
 export async function fullDisk(): Promise<void> {
   using disk = new SmallDisk(48)
   await using cluster = await TestCluster.create()
@@ -29,7 +29,7 @@ export async function fullDisk(): Promise<void> {
   }
 }
 
-/** A node alone with a small disk and its guard. */
+/** A single node with a small disk and the free-space guard enabled. */
 export async function lowSpace(): Promise<void> {
   using disk = new SmallDisk(224)
   await using cluster = await TestCluster.create({ nodes: 1 })
@@ -42,7 +42,7 @@ export async function lowSpace(): Promise<void> {
   let refusal: unknown
   for (let i = 0; i < 4000 && refusal === undefined; i++) {
     await client.put(`k${i}`, value).catch((error: unknown) => (refusal = error))
-    // Slowly: the guard looks once a second, and the disk is very small.
+    // Write slowly: the guard checks once per second, and the disk is tiny.
     await new Promise((resolve) => setTimeout(resolve, 5))
   }
   assert.ok(refusal instanceof ResourceExhaustedError, `${String(refusal)}\n${node.log.slice(-3000)}`)

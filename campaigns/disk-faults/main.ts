@@ -10,13 +10,13 @@ import { temporaryFolder } from '../../test/support/temporary-folder.ts'
 import { fullDisk, lowSpace } from './full-disk.ts'
 import { ERRORS, STEPS, type Phase, type Step } from './steps.ts'
 
-/** How long a node may take to notice, to say so and to end. */
+/** How long a node may take to detect the fault, log it and exit. */
 const PATIENCE_MS = 20_000
 
-/** Nodes spend their time waiting for elections, and tracers for nodes. */
+/** Nodes mostly wait for elections, and tracers for nodes. */
 const AT_A_TIME = 3
 
-/** With this the checkpoint of a clean stop is the only one. */
+/** Leaves the checkpoint at a clean stop as the only one. */
 const NEVER = { '--checkpoint-interval-ms': '3600000' }
 
 const EXIT_CODES: Readonly<Record<InjectedError, number>> = Object.freeze({ EIO: 5, ENOSPC: 6 })
@@ -32,7 +32,7 @@ const RUNS: Readonly<Record<Phase, (step: Step, error: InjectedError) => Promise
   'clean stop': failsAlone,
 })
 
-/** The log is cut soon, and next to nothing of it is kept. */
+/** Trims the log early and retains almost none of it. */
 const SHORT_LOG = {
   '--checkpoint-interval-ms': '100',
   '--log-keep-bytes': '16KiB',
@@ -93,7 +93,7 @@ async function work(planned: { step: Step; error: InjectedError }[]): Promise<vo
   }
 }
 
-/** A cluster of one: what it acknowledged is on its own disk or nowhere. */
+/** A single-node cluster: acknowledged writes exist only on its own disk. */
 async function failsAlone(step: Step, error: InjectedError): Promise<void> {
   const flags = step.phase === 'clean stop' ? NEVER : { '--checkpoint-interval-ms': '100' }
   await using cluster = await TestCluster.create({ nodes: 1, electionMs: 300, flags })
@@ -120,7 +120,7 @@ async function failsAlone(step: Step, error: InjectedError): Promise<void> {
   await writer.verify(client)
 }
 
-/** One of three, under load: the others go on, and it comes back. */
+/** One of three nodes fails under load: the others continue, and it recovers. */
 async function failsInCluster(step: Step, error: InjectedError): Promise<void> {
   const snapshot = step.phase === 'snapshot'
   const flags = snapshot ? SHORT_LOG : { '--checkpoint-interval-ms': '200' }
@@ -141,7 +141,7 @@ async function failsInCluster(step: Step, error: InjectedError): Promise<void> {
   assert.deepEqual([writer.failed, writer.unknown], [[], []], 'the client does not notice')
 }
 
-/** Writes until no log goes back to what a node has that is down: what it lacks then comes as a snapshot. */
+/** Writes until every log is trimmed past the stopped node, so that it needs a snapshot. */
 async function leaveBehind(cluster: TestCluster): Promise<void> {
   const [{ lastIndex } = { lastIndex: 0 }] = await cluster.statuses()
   const client = cluster.client({ timeoutMs: 20_000 })
@@ -156,7 +156,10 @@ async function leaveBehind(cluster: TestCluster): Promise<void> {
   })
 }
 
-/** Starts the node under the fault. Fails unless the fault struck, and the node ended at once and said why. */
+/**
+ * Starts the node with the fault injected. Asserts that the fault triggered, and that the node exited immediately and
+ * logged why.
+ */
 async function withFault(
   node: TestNode,
   step: Step,

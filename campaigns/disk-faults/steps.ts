@@ -1,26 +1,26 @@
 import { join } from 'node:path'
 import type { InjectedError } from '../../test/cluster/support/injection.ts'
 
-/** When in a node's life its disk fails. */
+/** The phase of a node's life in which its disk fails. */
 export type Phase = 'first start' | 'start after kill -9' | 'writes' | 'snapshot' | 'clean stop'
 
-/** One place at which a node puts something on disk, and the system call that does it. */
+/** One point where a node writes to disk, and the system call that it uses. */
 export interface Step {
   readonly name: string
   readonly phase: Phase
   readonly call: string
-  /** From the so-manieth of these calls on. */
+  /** Fail from the nth such call onward. */
   readonly nth: number
-  /** What it concerns, within the data directory `at`. */
+  /** The affected paths within the data directory `at`. */
   readonly paths: (at: string) => readonly string[]
 }
 
 export const ERRORS: readonly InjectedError[] = Object.freeze(['EIO', 'ENOSPC'])
 
-/** How far LevelDB's file numbers come in such a short life. */
+/** The highest file number that LevelDB reaches in such a short run. */
 const FILE_NUMBERS = 60
 
-/** The files of a LevelDB database with this ending or beginning, whatever their numbers. */
+/** A LevelDB database's files with this name pattern, for all file numbers. */
 function files(database: string, name: (number: string) => string): (at: string) => readonly string[] {
   return (at) =>
     Array.from({ length: FILE_NUMBERS }, (_, i) => join(at, database, name(`${i + 1}`.padStart(6, '0'))))
@@ -37,7 +37,7 @@ function step(phase: Phase, name: string, call: string, paths: Step['paths'], nt
   return Object.freeze({ name, phase, call, nth, paths })
 }
 
-/** Every kind of write that a node makes, in the order in which it makes them. */
+/** Every kind of write that a node performs, in order. */
 export const STEPS: readonly Step[] = Object.freeze([
   ...['log', 'state-1'].flatMap((database) => [
     step('first start', `${database}: first MANIFEST, written`, 'write', manifest(database)),

@@ -15,7 +15,7 @@ export interface Flags {
 
 const MIB = 2 ** 20
 
-/** The keys: how many of each kind, the size of their values, and how many of a hundred writes go there. */
+/** For each kind of key: the count, the value size and the percentage of writes. */
 const KINDS = [
   { name: 'large', keys: 20, bytes: 1_000_000, share: 10 },
   { name: 'medium', keys: 100, bytes: 20_000, share: 30 },
@@ -36,13 +36,13 @@ const NODE_FLAGS = {
 const UNDER_LOAD = { times: 3, moreBytes: 64 * MIB }
 const AT_REST = { times: 2, moreBytes: 8 * MIB }
 
-/** Space has to be back within this time. */
+/** Space must be reclaimed within this time. */
 const REST_MS = 60_000
 
 const SAMPLE_MS = 500
 const PROGRESS_MS = 10_000
 
-/** Runs the campaign. Returns what was wrong. */
+/** Runs the campaign and returns the problems found. */
 export async function measure(flags: Flags): Promise<string[]> {
   using disk = new SmallDisk(flags.diskMib)
   await using cluster = await TestCluster.create({ nodes: 1, flags: NODE_FLAGS })
@@ -75,7 +75,7 @@ class Run {
   readonly #start: () => void
   readonly #client: BalsaClient
   readonly #dice: Dice
-  /** The values that each key may have: the last one acknowledged, and later ones of unknown outcome. */
+  /** Each key's possible values: the last acknowledged one, and later ones with an unknown outcome. */
   readonly #expected = new Map<string, Buffer[]>()
   readonly #busy = new Set<string>()
   #written = 0
@@ -89,7 +89,7 @@ class Run {
     this.#dice = Dice.of(flags.seed, 'disk space')
   }
 
-  /** Writes to a few keys, and kills the node now and then. */
+  /** Writes to a few keys, and kills the node occasionally. */
   async load(): Promise<void> {
     await this.#serve()
     const began = performance.now()
@@ -128,7 +128,7 @@ class Run {
     )
   }
 
-  /** Starts the node. Resolves once it has answered a read, to the time that this took. */
+  /** Starts the node. Resolves to the time it took to serve its first read. */
   async #serve(): Promise<number> {
     const began = performance.now()
     this.#start()
@@ -136,7 +136,7 @@ class Run {
     return performance.now() - began
   }
 
-  /** Waits until the space is back. Nothing may be lost. */
+  /** Waits until the space is reclaimed, and checks that nothing was lost. */
   async rest(): Promise<void> {
     const began = performance.now()
     let found = await this.#disk()
@@ -159,7 +159,9 @@ class Run {
     if (wrong > 0) this.problems.push(`${wrong} keys do not have their last acknowledged value`)
   }
 
-  /** Writes until the node refuses that. After deletes and a compaction, it must accept writes again, by itself. */
+  /**
+   * Writes until the node refuses. After deletes and a compaction, it must accept writes again without intervention.
+   */
   async fillAndEmpty(): Promise<void> {
     const value = randomBytes(1_000_000)
     const keys: string[] = []
@@ -225,7 +227,7 @@ class Run {
   }
 }
 
-/** How many times what is needed the state takes, less `moreBytes`. */
+/** The state's size, less `moreBytes`, as a multiple of the live size. */
 function ratio({ stateBytes, stateSpace }: NodeDisk, { moreBytes }: { readonly moreBytes: number }): number {
   const { liveBytes, historyBytes } = stateSpace!
   return Math.max(0, stateBytes - moreBytes) / (liveBytes + historyBytes)

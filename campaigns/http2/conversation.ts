@@ -6,11 +6,14 @@ import type { Dice } from '../sim/engine/dice.ts'
 /** One side of a connection, as the bytes that it sends. */
 export interface Conversation {
   readonly bytes: Buffer
-  /** Whether it keeps to the rules. */
+  /** Whether it follows the protocol. */
   readonly isCorrect: boolean
 }
 
-/** Header fields that use everything that HPACK has, encoded. Those of the first list name the three newest kept ones. */
+/**
+ * Encoded header fields that cover every HPACK feature. The first list refers to the three newest dynamic table
+ * entries.
+ */
 const KNOWN = fields('be', 'c0', '7f00012d')
 const KEPT = fields('4001780131', '4001780132', '40 8825a849e95ba97d7f 8925a849e95bb8e8b4bf')
 const OTHERS = [
@@ -23,17 +26,17 @@ function fields(...hex: string[]): Buffer[] {
   return hex.map((each) => Buffer.from(each.replaceAll(' ', ''), 'hex'))
 }
 
-/** Before any field: the table becomes empty, and gets its size again. */
+/** Precedes all fields: empties the table, then restores its size. */
 const EMPTIED = Buffer.from('203fe11f', 'hex')
 
-/** What a client says to a server, or a server to a client that has begun the streams 1 to 9. */
+/** Generates what a client sends to a server, or what a server sends to a client that has opened streams 1 to 9. */
 export class Speaker {
   readonly #dice: Dice
   readonly #isClient: boolean
   readonly #paths: readonly string[]
   readonly #open: number[] = []
   #next = 1
-  /** How many fields the dynamic table has. */
+  /** The number of entries in the dynamic table. */
   #kept = 0
 
   constructor(dice: Dice, side: 'client' | 'server', paths: readonly string[] = ['/service/method']) {
@@ -43,7 +46,7 @@ export class Speaker {
     if (side === 'server') this.#open.push(1, 3, 5, 7, 9)
   }
 
-  /** Draws a conversation. Most have mistakes, some few and some many. */
+  /** Generates a conversation. Most contain protocol errors, from a few to many. */
   speak(): Conversation {
     const dice = this.#dice
     const window = dice.pick([0, 5, 65_535, 2 ** 30])
@@ -118,7 +121,7 @@ export class Speaker {
     return Buffer.concat(frames)
   }
 
-  /** A message of gRPC, or a part of one, or several. */
+  /** A gRPC message, part of one, or several. */
   #data(id: number, ended: boolean): Buffer {
     const dice = this.#dice
     const length = dice.pick([0, 1, 5, 100, 3000])
@@ -135,7 +138,7 @@ export class Speaker {
     return frame(FrameType.Data, flags | Flag.Padded, id, padded)
   }
 
-  /** Something about the whole connection, or about nothing. */
+  /** A connection-level or no-op frame. */
   #aside(): Buffer {
     const dice = this.#dice
     return dice.pick([
@@ -180,7 +183,7 @@ export class Speaker {
   }
 }
 
-/** Cuts bytes into pieces of any length. */
+/** Splits bytes into chunks of random length. */
 export function cut(bytes: Buffer, dice: Dice): Buffer[] {
   const most = dice.pick([1, 10, 100, 5000])
   const pieces: Buffer[] = []

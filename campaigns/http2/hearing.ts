@@ -16,7 +16,7 @@ import {
 import { Dice } from '../sim/engine/dice.ts'
 import { cut, Speaker } from './conversation.ts'
 
-/** What came of a conversation, from the side that heard it. */
+/** The outcome of a conversation, as seen by the receiver. */
 interface Outcome {
   readonly streams: readonly (readonly string[])[]
   /** Why the connection ended, if it has. */
@@ -26,18 +26,19 @@ interface Outcome {
 interface Hearing {
   readonly seed: number
   readonly windowBytes: number
-  /** Time passes between the pieces. */
+  /** Whether time passes between chunks. */
   readonly slowly: boolean
 }
 
 const LIMITS = { ...CONNECTION_LIMITS, streams: 8, headerBytes: 1000 }
-/** Enough for every conversation; the other one for few. */
+/** The large window suffices for every conversation, the small one for few. */
 const WINDOWS = [2 ** 20, 2 ** 20, 2 ** 20, 5000] as const
 const NO_BYTES = new Uint8Array(0)
 
 /**
- * Draws a conversation by its seed and lets a connection hear it: at once, in pieces, and in pieces with time between
- * them. Throws if the connection throws, leaves without a word, keeps something, or hears what depends on the cuts.
+ * Generates a conversation from a seed and feeds it to a connection: whole, in chunks, and in delayed chunks. Throws
+ * if the connection throws, closes without GOAWAY, leaks something, or behaves differently depending on chunk
+ * boundaries.
  */
 export async function converse(seed: number): Promise<void> {
   const dice = new Dice(seed)
@@ -88,7 +89,7 @@ async function heardByClient(pieces: readonly Buffer[], how: Hearing): Promise<O
   return { streams: streams.map(({ heard }) => heard.events), goodbye }
 }
 
-/** Does something with a stream that depends on nothing but its number and the seed. */
+/** Acts on a stream in a way that depends only on its id and the seed. */
 function react(stream: Http2Stream, seed: number): void {
   const dice = new Dice(seed + stream.id)
   const says = dice.below(5)
@@ -107,7 +108,7 @@ function react(stream: Http2Stream, seed: number): void {
   } else if (dice.chance(0.3)) stream.reset(ErrorCode.Cancel)
 }
 
-/** @param slowly time passes between the pieces, and the other side does not always take what is written */
+/** @param slowly whether time passes between chunks and the peer sometimes applies backpressure */
 async function feed(
   { connection, socket }: { readonly connection: Connection; readonly socket: MemorySocket },
   pieces: readonly Buffer[],
@@ -126,7 +127,7 @@ async function feed(
   for (let left = slowly ? 5 : 1; left > 0; left--) await turn()
 }
 
-/** Whether the other side has said that it leaves. Whatever it says then, it may find the connection closed. */
+/** Whether the peer sent GOAWAY. The connection may be closed for anything that it sends afterward. */
 function haveGoAway(pieces: readonly Buffer[]): boolean {
   return /\x07.\0\0\0\0/s.test(Buffer.concat(pieces).toString('latin1'))
 }

@@ -31,7 +31,7 @@ function fail(error: unknown): void {
   console.log(`failed: http2, seed ${current}: ${inspect(error)}`)
 }
 
-// Nothing that a connection hears may end the process.
+// No input to a connection may crash the process.
 process.on('uncaughtException', fail)
 
 const served = await Served.start()

@@ -18,10 +18,10 @@ const PATHS = [
   ...Object.values(echoService).map(({ path }) => path),
 ]
 
-/** How long the server may take to close a connection that its client has ended, in milliseconds. */
+/** How long the server may take to close a connection after its client has ended it. */
 const PATIENCE_MS = 10_000
 
-/** A gRPC server on a port, which hears anything. */
+/** A listening gRPC server that receives arbitrary input. */
 export class Served {
   readonly #backlog = new NodeBacklog()
   readonly #connections = new OpenConnections(
@@ -31,7 +31,7 @@ export class Served {
   readonly #server = testServer({ backlog: this.#backlog, connections: this.#connections })
   #port = 0
 
-  /** Begins to listen. */
+  /** Starts listening. */
   static async start(): Promise<Served> {
     const served = new Served()
     served.#server.answerCalls(new Map([[kvMethods.Put.path, answer]]))
@@ -45,7 +45,7 @@ export class Served {
     this.#server.destroy()
   }
 
-  /** Lets it hear the conversation of a seed. Throws if it does not close the connection, or keeps anything of it. */
+  /** Sends it a seed's conversation. Throws if it does not close the connection, or leaks any of its state. */
   async hear(seed: number): Promise<void> {
     const dice = new Dice(seed)
     const { bytes } = new Speaker(dice, 'client', PATHS).speak()

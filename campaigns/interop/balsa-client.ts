@@ -18,7 +18,7 @@ const unary = testService['UnaryCall'] as MethodDefinition<SimpleRequest, Respon
 const output = testService['StreamingOutputCall'] as MethodDefinition<StreamingRequest, Response>
 const duplex = testService['FullDuplexCall'] as MethodDefinition<StreamingRequest, Response>
 
-/** What Balsa's own client does with a server of `grpc.testing.TestService`. */
+/** Cases for Balsa's client against a `grpc.testing.TestService` server. */
 export const balsaCases: readonly Case[] = Object.freeze([
   onChannel('a large call', largeCall),
   onChannel('500 concurrent calls', manyCalls),
@@ -50,7 +50,7 @@ function call<Q>(channel: Channel, method: MethodDefinition<Q, Response>, reques
   return callWithin(Infinity, channel, method, request)
 }
 
-/** Rejects with the status of a call that fails. */
+/** Rejects with the status if the call fails. */
 function callWithin<Q>(
   timeoutMs: number,
   channel: Channel,
@@ -95,7 +95,7 @@ async function missingMethod(channel: Channel): Promise<void> {
 async function deadline(channel: Channel): Promise<void> {
   const request = { responseParameters: [{ size: 1, intervalUs: 300_000 }] }
   const error: unknown = await callWithin(50, channel, output, request).catch((error: unknown) => error)
-  // Servers in Go reset the stream. Clients are to know their deadline themselves.
+  // Go servers reset the stream, and expect clients to track the deadline themselves.
   const codes: readonly unknown[] = [status.DEADLINE_EXCEEDED, status.CANCELLED]
   assert.ok(codes.includes((error as { code?: unknown }).code), String(error))
 }
@@ -114,7 +114,7 @@ async function cancelledCall(channel: Channel): Promise<void> {
   assert.deepEqual(heard, [])
 }
 
-/** A stream of `FullDuplexCall`: what came, and how it ended. */
+/** A `FullDuplexCall` stream: what it received, and how it ended. */
 class Conversation {
   readonly stream: MessageStream
   readonly sizes: number[] = []
@@ -143,7 +143,7 @@ class Conversation {
     this.stream.send(duplex.requestSerialize(request))
   }
 
-  /** Waits for so many responses. */
+  /** Waits for `count` responses. */
   async heard(count: number): Promise<void> {
     while (this.sizes.length < count) {
       assert.equal(this.#end, undefined, 'the stream has ended')
@@ -151,7 +151,7 @@ class Conversation {
     }
   }
 
-  /** How it ends; undefined: as it should. */
+  /** The final status, or undefined on success. */
   async ended(): Promise<StreamStatus | undefined> {
     while (this.#end === undefined) await this.#change()
     return this.#end.status

@@ -26,7 +26,7 @@ import { testService, type Response, type SimpleRequest, type StreamingRequest }
 
 type Done<R> = (error: ServiceError | null, response?: R) => void
 
-/** The methods that grpc-js makes of the service. */
+/** The methods that grpc-js generates for the service. */
 interface TestClient extends Client {
   emptyCall(request: object, done: Done<object>): ClientUnaryCall
   unaryCall(request: SimpleRequest, metadata: Metadata, done: Done<Response>): ClientUnaryCall
@@ -42,7 +42,7 @@ const TestClient = makeClientConstructor(testService, 'TestService') as unknown 
 
 const GZIP = { 'grpc.default_compression_algorithm': compressionAlgorithms.gzip }
 
-/** What grpc-js does with a server of `grpc.testing.TestService`. */
+/** Cases for grpc-js against a `grpc.testing.TestService` server. */
 export const grpcJsCases: readonly Case[] = Object.freeze([
   on('an empty call', emptyCall),
   on('a large call', largeCall),

@@ -17,7 +17,6 @@ const { only = '' } = new Command('npm run campaign -- interop')
   .parse()
   .opts<{ readonly only?: string }>()
 
-/** How long a case may take, in milliseconds. */
 const PATIENCE_MS = 60_000
 
 const counts = { passed: 0, failed: 0, skipped: 0 }

@@ -4,7 +4,7 @@ import { run } from '../../test/support/programs.ts'
 import type { Case } from './cases.ts'
 import { pythonClient } from './programs.ts'
 
-/** What gRPC's own client tries, but for what needs credentials. */
+/** The official gRPC client's cases, except those that need credentials. */
 const GO = [
   'empty_unary',
   'large_unary',
@@ -22,7 +22,7 @@ const GO = [
   'unimplemented_service',
 ]
 
-/** The functions of the client in Python. */
+/** The Python client's test functions. */
 const PYTHON = [
   'empty_unary',
   'large_unary',
@@ -38,10 +38,10 @@ const PYTHON = [
   'many_at_once',
 ]
 
-/** How many tests of HTTP/2 h2spec has. */
+/** The number of HTTP/2 tests in h2spec. */
 const H2SPEC_TESTS = 145
 
-/** The cases of the client in Go that lies in `folder`. */
+/** The cases of the Go client in `dir`. */
 export function goCases(folder: string): readonly Case[] {
   return GO.map((name) => ({
     name,
@@ -53,7 +53,7 @@ export function goCases(folder: string): readonly Case[] {
   }))
 }
 
-/** The tests of the h2spec that lies in `folder`, as one case. */
+/** Runs all tests of the h2spec binary in `dir` as one case. */
 export function h2specCases(folder: string): readonly Case[] {
   return [
     {
@@ -68,7 +68,7 @@ export function h2specCases(folder: string): readonly Case[] {
   ]
 }
 
-/** The cases of the client in Python. @param python one that has grpcio */
+/** The Python client's cases. @param python an interpreter with grpcio installed */
 export function pythonCases(python: string): readonly Case[] {
   return PYTHON.map((name) => ({
     name,
@@ -76,7 +76,7 @@ export function pythonCases(python: string): readonly Case[] {
   }))
 }
 
-/** What people try by hand. */
+/** Requests that people try by hand. */
 export const curlCases: readonly Case[] = Object.freeze([
   {
     name: "GET returns a plain-text explanation",

@@ -7,16 +7,18 @@ import { reservePorts } from '../../test/support/ports.ts'
 import { INSTALL_MS, isThere, run } from '../../test/support/programs.ts'
 import { until } from '../../test/support/until.ts'
 
-/** What is installed, in which versions. */
+/** The peers to install, with their pinned versions. */
 const PEERS = fileURLToPath(new URL('peers', import.meta.url))
 
-/** Builds gRPC's interoperability client and server in Go, and h2spec, as `client`, `server` and `h2spec` in `folder`. */
+/** Builds gRPC's Go interop client and server, and h2spec, as `client`, `server` and `h2spec` in `dir`. */
 export async function installGoPrograms(folder: string): Promise<void> {
   const env = { GOBIN: folder, GOFLAGS: '-buildvcs=false' }
   await run('go', ['install', 'tool'], { cwd: PEERS, env, timeoutMs: INSTALL_MS })
 }
 
-/** Installs grpcio into a new environment in `folder`. Returns its Python; undefined if Python can make none here. */
+/**
+ * Installs grpcio into a new virtual environment in `dir`. Returns its Python, or undefined if none can be created.
+ */
 export async function installGrpcio(folder: string): Promise<string | undefined> {
   if (!(await isThere('python3', '-m', 'venv', folder))) return undefined
   const python = join(folder, 'bin/python')
@@ -25,10 +27,10 @@ export async function installGrpcio(folder: string): Promise<string | undefined>
   return python
 }
 
-/** The client for grpcio. */
+/** The grpcio client. */
 export const pythonClient: string = join(PEERS, 'client.py')
 
-/** Starts gRPC's server in Go, and runs something with its address. */
+/** Starts gRPC's Go server and calls `use` with its address. */
 export async function withGoServer(program: string, use: (address: string) => Promise<void>): Promise<void> {
   const [port] = await reservePorts(1)
   const server = spawn(program, ['-port', String(port)], { stdio: 'ignore' })

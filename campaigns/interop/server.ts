@@ -4,16 +4,16 @@ import { OpenConnections } from '../../src/rpc/open-connections.ts'
 import { Server } from '../../src/rpc/server.ts'
 import { testService, testServiceImplementation } from './test-service.ts'
 
-/** The longest message that is taken, in bytes: gRPC's own default. */
+/** The maximum message size, which is gRPC's default. */
 const MAX_BYTES = 4 * 1024 * 1024
 
-/** A server of `grpc.testing.TestService` on 127.0.0.1. */
+/** A `grpc.testing.TestService` server on 127.0.0.1. */
 export interface TestServer {
   readonly port: number
   stop(): void
 }
 
-/** Starts Balsa's server, on a free port unless `port` says which. */
+/** Starts Balsa's server on `port`, or on a free port by default. */
 export async function startTestServer(port = 0): Promise<TestServer> {
   const parts = { clock: systemClock(), logger: { warn: () => {} } }
   const connections = new OpenConnections({ most: 1000, spare: 100, refusal: 'full' }, parts)
@@ -23,7 +23,7 @@ export async function startTestServer(port = 0): Promise<TestServer> {
   return { port: await server.listen('127.0.0.1', port), stop: () => server.destroy() }
 }
 
-/** Starts that of grpc-js. */
+/** Starts a grpc-js server. */
 export function startGrpcJsServer(): Promise<TestServer> {
   const server = new GrpcJsServer()
   server.addService(testService, testServiceImplementation)

@@ -13,7 +13,7 @@ import {
 } from '@grpc/grpc-js'
 import { loadSync } from '@grpc/proto-loader'
 
-/** What the interoperability clients send to have it sent back: as headers, and as trailers. */
+/** Metadata that interop clients send to have it echoed, as headers and as trailers. */
 const INITIAL = 'x-grpc-test-echo-initial'
 const TRAILING = 'x-grpc-test-echo-trailing-bin'
 
@@ -26,14 +26,14 @@ interface EchoStatus {
   readonly message: string
 }
 
-/** What a call asks for. */
+/** A unary request. */
 export interface SimpleRequest {
   readonly responseSize?: number
   readonly payload?: Payload | null
   readonly responseStatus?: EchoStatus | null
 }
 
-/** What a message of a stream asks for: any number of responses, or the end with an error. */
+/** A stream message, which requests any number of responses or an error status. */
 export interface StreamingRequest {
   readonly responseParameters?: readonly { readonly size: number; readonly intervalUs?: number }[]
   readonly payload?: Payload | null
@@ -51,10 +51,10 @@ type OutputCall =
 
 const definition = loadSync(fileURLToPath(new URL('testing.proto', import.meta.url)), { defaults: true })
 
-/** `grpc.testing.TestService`, which every implementation of gRPC can serve and call. */
+/** `grpc.testing.TestService`, which every gRPC implementation can serve and call. */
 export const testService = definition['grpc.testing.TestService'] as ServiceDefinition
 
-/** Answers it as its description says, but for compression: responses are never compressed. */
+/** Implements the service as specified, except that responses are never compressed. */
 export const testServiceImplementation: UntypedServiceImplementation = {
   emptyCall(_call: ServerUnaryCall<object, object>, done: sendUnaryData<object>) {
     done(null, {})
@@ -104,7 +104,7 @@ async function respondToAll(
   call.end(trailer)
 }
 
-/** Sends what a request asks for. Returns whether the call goes on. */
+/** Sends the requested responses. Returns whether the call continues. */
 async function respond(call: OutputCall, request: StreamingRequest): Promise<boolean> {
   const { responseParameters = [], responseStatus } = request
   if (isError(responseStatus)) {
@@ -121,7 +121,7 @@ async function respond(call: OutputCall, request: StreamingRequest): Promise<boo
   return !call.cancelled
 }
 
-/** Sends the headers back that the client wants back. Returns the trailers. */
+/** Echoes the requested headers, and returns the trailers. */
 function echo(call: { readonly metadata: Metadata; sendMetadata(metadata: Metadata): void }): Metadata {
   const initial = call.metadata.get(INITIAL)
   if (initial.length > 0) {

@@ -1,10 +1,10 @@
 import { MaelstromError, type Body } from '../../src/tools/maelstrom/protocol.ts'
 import type { Network } from './network.ts'
 
-/** What became of a request: its reply, or nothing in time. */
+/** A request's reply, or undefined on timeout. */
 export type Reply = Body | undefined
 
-/** Errors by which the operation certainly did not happen. */
+/** Errors that mean the operation definitely did not happen. */
 export const DEFINITE: ReadonlySet<unknown> = new Set([
   MaelstromError.NotSupported,
   MaelstromError.TemporarilyUnavailable,
@@ -15,14 +15,14 @@ export const DEFINITE: ReadonlySet<unknown> = new Set([
   MaelstromError.TxnConflict,
 ])
 
-/** A client of one node. Replies that come too late are ignored, as Maelstrom's clients do. */
+/** A client of one node. Like Maelstrom's clients, it ignores late replies. */
 export class Client {
   readonly id: string
   readonly node: string
   readonly #network: Network
   readonly #timeoutMs: number
   readonly #waiting = new Map<number, (reply: Reply) => void>()
-  /** Requests of which the replies are counted: each may have one. */
+  /** The number of replies per request, which must not exceed one. */
   readonly #replies = new Map<number, number>()
   #lastId = 0
 
@@ -34,7 +34,7 @@ export class Client {
     network.addClient(id, ({ body }) => this.#received(body))
   }
 
-  /** Requests that got more than one reply, and replies to what was never asked. */
+  /** The number of duplicate and unsolicited replies. */
   get wrongReplies(): number {
     let wrong = 0
     for (const [request, count] of this.#replies) if (count > 1 || request > this.#lastId) wrong++

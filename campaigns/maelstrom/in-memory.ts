@@ -7,12 +7,12 @@ import { ManualClock } from '../../test/support/manual-clock.ts'
 const SILENT = pino({ level: 'silent' })
 export const ELECTION_MS = 500
 
-/** Nodes in this process, on a clock that is moved by hand and a network that loses nothing but what is cut. */
+/** In-process nodes with a manual clock and a network that drops only what `passes` rejects. */
 export class Nodes {
   readonly clock = new ManualClock()
   readonly ids: readonly string[]
   readonly nodes = new Map<string, MaelstromNode>()
-  /** What was said to anybody who is no node, in order. */
+  /** Messages sent to clients, in order. */
   readonly answers: Envelope[] = []
   /** Whether a message gets through. */
   passes: (envelope: Envelope) => boolean = () => true
@@ -23,7 +23,7 @@ export class Nodes {
     for (const id of this.ids) this.nodes.set(id, this.#newNode(reads))
   }
 
-  /** Starts them, and waits until each follows the same leader. Returns its id, and another's. */
+  /** Starts the nodes and waits until they agree on a leader. Returns its id and a follower's. */
   async start(): Promise<{ leader: string; follower: string }> {
     for (const id of this.ids) this.ask(id, { type: 'init', node_id: id, node_ids: this.ids })
     await this.clock.settle()
@@ -36,20 +36,20 @@ export class Nodes {
     throw new Error('no leader was elected')
   }
 
-  /** Whom all of them follow; undefined: they do not agree. */
+  /** The leader that all nodes follow, or undefined if they disagree. */
   get leader(): string | undefined {
     const known = new Set([...this.nodes.values()].map((node) => node.status?.leader))
     return known.size === 1 ? [...known][0] : undefined
   }
 
-  /** Sends a request, and returns its number. */
+  /** Sends a request and returns its id. */
   ask(id: string, body: Body): number {
     const msg_id = ++this.#lastId
     this.send({ src: 'c1', dest: id, body: { ...body, msg_id } })
     return msg_id
   }
 
-  /** Asks, and waits for so long. Resolves to the reply; undefined: there is none yet. */
+  /** Sends a request and waits for the given time. Resolves to the reply, or undefined if there is none yet. */
   async reply(id: string, body: Body, milliseconds = 100): Promise<Body | undefined> {
     const request = this.ask(id, body)
     await this.clock.advance(milliseconds)
@@ -66,7 +66,7 @@ export class Nodes {
     void this.nodes.get(envelope.dest)!.receive(envelope)
   }
 
-  /** As a crash would: what it knew is gone. */
+  /** Simulates a crash: the node loses all its state. */
   restart(id: string): void {
     this.nodes.set(id, this.#newNode('index'))
     this.ask(id, { type: 'init', node_id: id, node_ids: this.ids })

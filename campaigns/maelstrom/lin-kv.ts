@@ -11,16 +11,16 @@ import type { Dice } from '../sim/engine/dice.ts'
 import { DEFINITE, type Client, type Reply } from './client.ts'
 import type { Workload } from './workload.ts'
 
-/** After so many operations a key is left alone: a checker's work grows faster than a key's history. */
+/** A key is retired after this many operations, because checking time grows faster than its history. */
 const OPERATIONS_PER_KEY = 100
 
-/** Clients to a key: so many that they get in each other's way. */
+/** Enough clients per key to cause contention. */
 const CLIENTS_PER_KEY = 10
 
-/** How often a cas expects the value that was seen last. */
+/** The probability that a cas expects the most recently seen value. */
 const WELL_INFORMED = 0.7
 
-/** How hard the checker tries. */
+/** The checker's search budget. */
 const MAX_STEPS = 20_000_000
 
 type Operation =
@@ -28,7 +28,7 @@ type Operation =
   | { readonly op: 'write'; readonly key: string; readonly value: number }
   | { readonly op: 'cas'; readonly key: string; readonly expected: number; readonly value: number }
 
-/** A key that is worked on, and the values that its clients have seen or written. */
+/** An active key, and the values that its clients have seen or written. */
 interface Key {
   readonly name: string
   readonly seen: number[]
@@ -44,7 +44,7 @@ export class LinKv implements Workload {
   #lastValue = 0
   readonly answers = new Set<unknown>([MaelstromError.KeyDoesNotExist, MaelstromError.PreconditionFailed])
 
-  /** @param clients how many there will be */
+  /** @param clients the number of clients */
   constructor(dice: Dice, clients: number) {
     this.#dice = dice
     this.#keys = Array.from({ length: Math.max(1, Math.round(clients / CLIENTS_PER_KEY)) }, () =>
@@ -69,7 +69,7 @@ export class LinKv implements Workload {
     return { verdict: result.verdict, explanation: renderText(result) }
   }
 
-  /** As `balsa check` reads it. */
+  /** The history in the format that `balsa check` reads. */
   toText(): string {
     return this.#recorder.toText()
   }

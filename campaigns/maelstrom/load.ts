@@ -4,22 +4,22 @@ import type { Workload } from './workload.ts'
 
 export interface LoadOptions {
   readonly dice: Dice
-  /** Requests a second, of all clients together. */
+  /** Requests per second, across all clients. */
   readonly rate: number
 }
 
-/** What became of the operations. */
+/** The outcomes of the operations. */
 export interface Tally {
-  /** Done, with or without what was wished for: a cas that met another value and a missing key are answers. */
+  /** Operations that completed. A cas mismatch and a missing key both count. */
   answered: number
-  /** Of those: cas that met another value, or no key. */
+  /** Completed cas operations that found a different value or no key. */
   mismatches: number
-  /** By their error's code, or `none` where no reply came in time. */
+  /** Counts by error code, or `none` for timeouts. */
   readonly errors: Map<string, number>
   readonly latencies: number[]
 }
 
-/** Clients that ask at a rate, one request each at a time, and how it went. */
+/** Sends requests at a given rate, one at a time per client, and tallies the outcomes. */
 export class Load {
   readonly #options: LoadOptions
   readonly #workload: Workload
@@ -34,7 +34,7 @@ export class Load {
     this.#options = options
   }
 
-  /** Asks until one request is answered, without counting. Returns false if none is within so many milliseconds. */
+  /** Sends uncounted requests until one completes. Returns false if none does within the given time. */
   async firstAnswer(milliseconds: number): Promise<boolean> {
     const end = performance.now() + milliseconds
     while (!this.#isAnswer(await this.#workload.ask(this.#free[0]!))) {
@@ -44,7 +44,7 @@ export class Load {
     return true
   }
 
-  /** Asks for so many milliseconds, and waits for the last answers. */
+  /** Sends requests for the given time, then waits for the outstanding replies. */
   async run(milliseconds: number): Promise<void> {
     const { dice, rate } = this.#options
     const end = performance.now() + milliseconds
@@ -54,7 +54,7 @@ export class Load {
       if (this.#free.length === 0) await new Promise<void>((resolve) => (this.#freed = resolve))
       const [client] = this.#free.splice(dice.below(this.#free.length), 1)
       this.#begin(client!)
-      // Nobody makes up for what could not be asked in time.
+      // Requests that could not be sent on schedule are not made up for.
       next = Math.max(next, performance.now() - 100) + dice.between(0, 2000 / rate)
     }
     await Promise.all(this.#underWay)

@@ -4,7 +4,7 @@ import { LATENCIES, type LatencyDistribution } from './network.ts'
 import { balsaMaelstrom } from './node-process.ts'
 import { runWorkbench, WORKLOAD_NAMES, type Report, type WorkloadName } from './workbench.ts'
 
-/** The options are called as Maelstrom calls its own, where it has them. */
+/** Options use Maelstrom's names where it has an equivalent. */
 interface Flags {
   readonly workload: WorkloadName
   readonly nodes: number

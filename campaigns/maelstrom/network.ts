@@ -6,21 +6,21 @@ export type LatencyDistribution = (typeof LATENCIES)[number]
 
 export interface NetworkOptions {
   readonly dice: Dice
-  /** Of a message between nodes, on average, in milliseconds; those of clients take none. */
+  /** The mean latency between nodes. Client messages have none. */
   readonly latencyMs: number
   readonly distribution: LatencyDistribution
-  /** The part of the messages between nodes that get lost, from 0 to 1. */
+  /** The fraction of messages between nodes that are lost, from 0 to 1. */
   readonly loss: number
 }
 
 type Receiver = (envelope: Envelope) => void
 
-/** Maelstrom's network: delays messages each for itself, so that they overtake one another, and loses some. */
+/** Maelstrom's network: delays each message independently, so that they get reordered, and drops some. */
 export class Network {
   readonly #options: NetworkOptions
   readonly #nodes = new Map<string, Receiver>()
   readonly #clients = new Map<string, Receiver>()
-  /** Who hears nothing from whom. */
+  /** For each receiver, the senders whose messages are dropped. */
   #deaf: ReadonlyMap<string, ReadonlySet<string>> = new Map()
   /** Messages between nodes. */
   sent = 0
@@ -37,7 +37,7 @@ export class Network {
     this.#clients.set(id, receive)
   }
 
-  /** From now on each of these receivers hears nothing from those senders. Replaces what held before. */
+  /** Drops messages from the given senders to each receiver, replacing any previous partition. */
   partition(deaf: ReadonlyMap<string, ReadonlySet<string>>): void {
     this.#deaf = deaf
   }

@@ -5,10 +5,10 @@ import type { Envelope } from '../../src/tools/maelstrom/protocol.ts'
 
 const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 
-/** How long a node may take to end once its input has, in milliseconds. */
+/** How long a node may take to exit after its input is closed. */
 const ENDING_MS = 10_000
 
-/** The newest part of a log that is kept, in characters. */
+/** The number of trailing log characters to keep. */
 const LOG_LENGTH = 100_000
 
 /** The command that runs `balsa maelstrom`. */
@@ -22,7 +22,7 @@ export class NodeProcess {
   readonly #child: ChildProcess
   readonly #ended: Promise<number | null>
   #log = ''
-  /** Lines of its standard output that are no messages. */
+  /** Lines on its standard output that are not messages. */
   readonly strayLines: string[] = []
 
   constructor(id: string, command: readonly string[], said: (envelope: Envelope) => void) {
@@ -33,7 +33,7 @@ export class NodeProcess {
       this.#child.once('error', reject)
       this.#child.once('close', (code) => resolve(code))
     })
-    // Told by `close`; until then nobody listens.
+    // `close` reports the error; nothing awaits it before then.
     this.#ended.catch(() => {})
     this.#child.stdin!.on('error', () => {})
     this.#child.stderr!.on('data', (chunk: Buffer) => {
@@ -48,7 +48,7 @@ export class NodeProcess {
     })
   }
 
-  /** What it wrote to standard error, lately. */
+  /** The tail of its standard error. */
   get log(): string {
     return this.#log
   }
@@ -57,7 +57,7 @@ export class NodeProcess {
     this.#child.stdin!.write(`${JSON.stringify(envelope)}\n`)
   }
 
-  /** Ends its input and waits for its end. Resolves to its exit code; null: it had to be killed. */
+  /** Closes its input and waits for it to exit. Resolves to the exit code, or null if it had to be killed. */
   async close(): Promise<number | null> {
     this.#child.stdin!.end()
     const timer = setTimeout(() => this.#child.kill('SIGKILL'), ENDING_MS)

@@ -2,7 +2,7 @@ import type { Dice } from '../sim/engine/dice.ts'
 
 export type Deaf = ReadonlyMap<string, ReadonlySet<string>>
 
-/** Everybody hears only the own group. */
+/** Each node receives only from its own group. */
 function groups(...members: readonly (readonly string[])[]): Deaf {
   const all = members.flat()
   return new Map(
@@ -13,14 +13,14 @@ function groups(...members: readonly (readonly string[])[]): Deaf {
 }
 
 const KINDS: Readonly<Record<string, (nodes: readonly string[], dice: Dice) => Deaf>> = {
-  /** One node is alone. */
+  /** One node is isolated. */
   one: (nodes) => groups(nodes.slice(0, 1), nodes.slice(1)),
-  /** A majority on one side, the others on the other. */
+  /** A majority on one side, and the rest on the other. */
   halves: (nodes) => {
     const size = Math.floor(nodes.length / 2)
     return groups(nodes.slice(0, size), nodes.slice(size))
   },
-  /** Everybody hears a majority, and everybody another one. */
+  /** Every node can reach a majority, but each a different one. */
   ring: (nodes) => {
     const reach = Math.floor(nodes.length / 4) || 1
     return new Map(
@@ -33,11 +33,11 @@ const KINDS: Readonly<Record<string, (nodes: readonly string[], dice: Dice) => D
       }),
     )
   },
-  /** One node is heard by nobody, but hears. */
+  /** One node can receive but not send. */
   mute: (nodes) => new Map(nodes.slice(1).map((id) => [id, new Set(nodes.slice(0, 1))])),
 }
 
-/** Draws a partition: its name, and who hears nothing from whom. */
+/** Picks a random partition: its name, and the blocked links. */
 export function drawPartition(nodes: readonly string[], dice: Dice): { name: string; deaf: Deaf } {
   const name = dice.pick(Object.keys(KINDS))
   return { name, deaf: KINDS[name]!(dice.shuffled(nodes), dice) }

@@ -4,10 +4,10 @@ import { anomaliesOf, explain } from './serializability/check.ts'
 import type { Operation, Transaction } from './serializability/history.ts'
 import type { Workload } from './workload.ts'
 
-/** The keys that are worked on at a time: so few that transactions get in each other's way. */
+/** The number of active keys, few enough to cause contention. */
 const KEYS = 5
 
-/** After so many values a key is left alone, because every read has them all. */
+/** A key is retired after this many values, because every read returns them all. */
 const VALUES_PER_KEY = 100
 
 const MOST_OPERATIONS = 4
@@ -16,7 +16,7 @@ const MOST_OPERATIONS = 4
 export class TxnListAppend implements Workload {
   readonly #dice: Dice
   readonly #history: Transaction[] = []
-  /** Keys that are worked on, each with the last value that was appended to it. */
+  /** The active keys, each with its last appended value. */
   readonly #keys = Array.from({ length: KEYS }, (_, key) => ({ key, last: 0 }))
   #nextKey = KEYS
   readonly answers = new Set<unknown>()

@@ -16,27 +16,27 @@ const WORKLOADS = {
 export type WorkloadName = keyof typeof WORKLOADS
 export const WORKLOAD_NAMES = Object.keys(WORKLOADS) as readonly WorkloadName[]
 
-/** How long an init_ok may take, in milliseconds. Maelstrom waits ten seconds; here other programs may be at work. */
+/** The timeout for init_ok. Maelstrom waits ten seconds, but this machine may be busy. */
 const INIT_MS = 30_000
 
-/** How long a healed cluster has before what it holds is read, in milliseconds. */
+/** How long a healed cluster gets to recover before the final reads. */
 const RECOVERY_MS = 1500
 
 export interface WorkbenchOptions {
   readonly workload: WorkloadName
   readonly nodes: number
   readonly concurrency: number
-  /** Requests a second. */
+  /** Requests per second. */
   readonly rate: number
   readonly latencyMs: number
   readonly distribution: LatencyDistribution
   readonly loss: number
-  /** A partition comes after so many milliseconds, and goes after as many more, and so on. Undefined: none does. */
+  /** The interval at which partitions alternately start and heal. Undefined disables them. */
   readonly partitionMs: number | undefined
-  /** How long there is load, in milliseconds. */
+  /** The duration of the load. */
   readonly durationMs: number
   readonly seed: number
-  /** What runs a node, with its arguments. Default: `balsa maelstrom`. */
+  /** The command that runs a node. Defaults to `balsa maelstrom`. */
   readonly command?: readonly string[]
 }
 
@@ -44,22 +44,22 @@ export interface Report {
   readonly verdict: Verdict
   /** What is wrong with the history. */
   readonly explanation: string
-  /** Other breaches of the protocol, in words. */
+  /** Other protocol violations. */
   readonly problems: readonly string[]
   readonly operations: number
-  /** The part of the operations that was answered, from 0 to 1. */
+  /** The fraction of operations that completed, from 0 to 1. */
   readonly okShare: number
   readonly tally: Tally
   readonly partitions: readonly string[]
-  /** Between nodes. */
+  /** The number of messages between nodes. */
   readonly messages: number
-  /** As JSON lines; that of lin-kv as `balsa check` reads it. */
+  /** JSON lines; for lin-kv, in the format that `balsa check` reads. */
   readonly history: string
-  /** What the nodes wrote to standard error, lately. */
+  /** The tail of each node's standard error. */
   readonly logs: ReadonlyMap<string, string>
 }
 
-/** Does what `maelstrom test` does: starts nodes, routes their messages, asks, and checks the history. */
+/** Does what `maelstrom test` does: starts nodes, routes their messages, sends requests and checks the history. */
 export async function runWorkbench(options: WorkbenchOptions): Promise<Report> {
   const { seed, latencyMs, distribution, loss } = options
   const network = new Network({ dice: Dice.of(seed, 'network'), latencyMs, distribution, loss })
@@ -82,7 +82,7 @@ export async function runWorkbench(options: WorkbenchOptions): Promise<Report> {
   const load = new Load(clients, workload, { dice, rate: options.rate })
   try {
     if (await initialize(ids, network, problems)) {
-      // A node answers its init before there is a leader. A short run could be over before the first election.
+      // Nodes reply to init before there is a leader, so a short run could end before the first election.
       if (!(await load.firstAnswer(INIT_MS))) problems.push('the cluster completed no request')
       const stopNemesis = startNemesis(options, ids, network, partitions)
       await load.run(options.durationMs)
@@ -117,7 +117,7 @@ export async function runWorkbench(options: WorkbenchOptions): Promise<Report> {
   }
 }
 
-/** Tells every node who it is. False: some did not answer. */
+/** Sends init to every node. Returns false if any did not reply. */
 async function initialize(ids: readonly string[], network: Network, problems: string[]): Promise<boolean> {
   const replies = await Promise.all(
     ids.map((id, index) => {
@@ -132,7 +132,7 @@ async function initialize(ids: readonly string[], network: Network, problems: st
   return problems.length === 0
 }
 
-/** Partitions come and go until the returned function is called. */
+/** Starts and heals partitions until the returned function is called. */
 function startNemesis(
   { partitionMs, seed }: WorkbenchOptions,
   ids: readonly string[],

@@ -1,15 +1,15 @@
 import type { Client, Reply } from './client.ts'
 
-/** What a history shows. `undecided`: the checker gave up. */
+/** The result of checking a history. `undecided` means that the checker gave up. */
 export type Verdict = 'valid' | 'violation' | 'undecided'
 
-/** Requests of a kind, the history of them, and the rules for it. */
+/** A kind of request, with its history and consistency rules. */
 export interface Workload {
-  /** The codes of errors that answer a request as well as a success does. */
+  /** Error codes that count as a completed request. */
   readonly answers: ReadonlySet<unknown>
-  /** Sends a random request for a client, and records what became of it. */
+  /** Sends a random request from a client, and records the outcome. */
   ask(client: Client): Promise<Reply>
-  /** Every client reads the keys that were worked on last: what was acknowledged has to be there. */
+  /** Every client reads the most recently used keys, which must reflect all acknowledged writes. */
   readAll(clients: readonly Client[]): Promise<void>
   /** Checks the history. The explanation says what is wrong with it. */
   judge(): { readonly verdict: Verdict; readonly explanation: string }

@@ -19,7 +19,7 @@ interface Answer {
 
 type Call = (method: string, request?: object) => Promise<Answer>
 
-/** Turns refusals into failures, so that two of them cannot pass for equal contents. */
+/** Throws on refusals, so that two refusals cannot be mistaken for equal contents. */
 function strict(ask: Ask): Call {
   return async (method, request = {}) => {
     const answer = await ask(method, request)
@@ -28,7 +28,7 @@ function strict(ask: Ask): Call {
   }
 }
 
-/** Random requests that go on from store to store. */
+/** A sequence of random requests that continues from one store to the next. */
 export class History {
   compacted = 0
   readonly #dice: Dice
@@ -97,7 +97,7 @@ export class History {
   }
 }
 
-/** Everything that a client can learn from a store, with its history from a revision on. */
+/** Everything that a client can read from a store, including its history from a given revision. */
 export async function contentsOf(address: string, from: number): Promise<Map<string, unknown>> {
   using ask = byGrpc(address)
   const call = strict(ask)

@@ -43,7 +43,7 @@ const FLAGS = [
 const [port] = await reservePorts(1)
 const counts = { passed: 0, failed: 0, skipped: 0 }
 
-// So that etcd ends, too.
+// Exit explicitly so that etcd is stopped too.
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(1))
 
 const missing = [PROGRAMS.etcd.file, ETCDCTL, ETCDUTL].filter((file) => spawnSync(file, ['--help']).error)
@@ -127,7 +127,9 @@ async function assertFollows(standby: string, source: string): Promise<void> {
   }
 }
 
-/** The archive has no gap, although clients have compacted, and leads to the same keys, leases and rights. */
+/**
+ * Asserts that the archive has no gap despite client compactions, and restores the same keys, leases and permissions.
+ */
 async function assertRestores(archive: string, original: string, data: string): Promise<void> {
   await succeed('archive', 'verify', archive)
   await succeed(

@@ -2,21 +2,21 @@ import { runTestFile } from '../../scripts/lib/test-file.mjs'
 import type { Catcher } from './mutant.ts'
 import { DoesNotStart, runSeeds } from './seeds.ts'
 
-/** Who caught it: the rule or the test that it broke. */
+/** The invariant or test that caught a mutant. */
 export interface Caught {
   readonly broke: string
-  /** The seeds that it took; undefined where a test without seeds caught it. */
+  /** The number of seeds needed; undefined if an unseeded test caught it. */
   readonly seeds: number | undefined
 }
 
-/** How long one test file may take. */
+/** The timeout for one test file. */
 const TEST_FILE_MS = 60_000
 
 /**
- * Lets a catcher loose on a tree. Undefined: it caught nothing. Throws DoesNotStart where the tree does not get
- * as far as a test.
+ * Runs a catcher on a tree. Returns undefined if it caught nothing. Throws StartupError if the tree fails before any
+ * test runs.
  *
- * @param timeoutMs how long all the seeds may take
+ * @param timeoutMs the timeout for all seeds together
  */
 export async function letLoose(
   root: string,
@@ -42,7 +42,7 @@ async function runTests(
       return { broke: files.length > 1 ? `${file}: ${failure.name}` : failure.name, seeds: undefined }
     }
     const [whole] = failures
-    // It went wrong outside its tests: by itself, or because its time was over, which says nothing.
+    // It failed outside its tests, either on its own or by timing out. A timeout proves nothing.
     if (whole === undefined || whole.error.startsWith('did not end')) continue
     if (passed === 0) throw new DoesNotStart(`${whole.error}\n${output}`.slice(-2000))
     return { broke: whole.error, seeds: undefined }

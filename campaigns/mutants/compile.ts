@@ -4,7 +4,7 @@ import { Compiler } from './compiler.ts'
 import { Places } from './places.ts'
 import { MUTANTS } from './table.ts'
 
-// A mutant that does not compile is none, and the campaign that would say so takes minutes. This takes seconds.
+// A mutant that does not compile is invalid. The full campaign takes minutes to find that out; this takes seconds.
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))))
 const compiler = new Compiler(root)
 const places = new Places(root)

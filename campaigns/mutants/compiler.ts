@@ -2,8 +2,8 @@ import { join } from 'node:path'
 import ts from 'typescript'
 
 /**
- * Tells whether a changed source still compiles, under the project's own options. It keeps what it knows of the
- * unchanged files, so that a mutant costs the check of the files that it changes.
+ * Checks that modified source still compiles with the project's options. Unchanged files are cached, so each mutant
+ * only costs a check of the files that it changes.
  */
 export class Compiler {
   readonly #root: string
@@ -11,7 +11,7 @@ export class Compiler {
   readonly #changed = new Map<string, string>()
   #version = 0
 
-  /** @param root of a copy of the tree whose files do not change meanwhile */
+  /** @param root the root of a copy of the tree, whose files must not change */
   constructor(root: string) {
     this.#root = root
     const { options, fileNames } = readConfiguration(root)
@@ -33,7 +33,7 @@ export class Compiler {
     })
   }
 
-  /** What the compiler says of these files, given as paths from the root with their changed text. */
+  /** Returns the compiler errors for these files, given as paths from the root with their new text. */
   problems(changed: ReadonlyMap<string, string>): string[] {
     this.#changed.clear()
     this.#version++

@@ -60,7 +60,7 @@ async function main(options: Options): Promise<void> {
   console.log(`seeds until caught: median ${medianSeeds(verdicts) ?? 'none'}`)
   console.log(`${((performance.now() - began) / 1000).toFixed(0)} s with ${options.jobs} jobs`)
   console.log(`mutants: ${verdicts.length}, caught: ${caught.length}`)
-  // In the words that .ci/run repeats at its very end.
+  // Use the format that .ci/run repeats in its summary.
   for (const problem of problems) console.log(`failed: the unchanged source: ${problem}`)
   for (const { mutant, caught } of verdicts)
     if (caught === undefined) console.log(`failed: not caught: ${mutant.name}`)

@@ -1,8 +1,9 @@
 import { runSeed } from '../../test/raft/support/seeded-run.ts'
 import type { SeededResult } from './seeds.ts'
 
-// A process of its own for the mutated core: `model-run.ts SERVERS SPARES SEEDS LEASES` runs seeds from 1 on until one fails,
-// and prints what happened as JSON. Spares are empty servers that may join. LEASES is 1 if leaders have leases, or 0.
+// Runs the mutated core in its own process. `model-run.ts SERVERS SPARES SEEDS LEASES` runs seeds from 1 until one
+// fails, and prints the result as JSON. Spares are empty servers that may join. LEASES is 1 to enable leader leases,
+// otherwise 0.
 const [size, spares, seeds, leases] = process.argv.slice(2).map(Number) as [number, number, number, number]
 
 function firstFailure(): SeededResult {

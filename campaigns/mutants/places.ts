@@ -3,14 +3,14 @@ import { join } from 'node:path'
 import ts from 'typescript'
 import type { Edit } from './mutant.ts'
 
-/** A word or a sign of the source. White space and comments are none. */
+/** A source token, excluding whitespace and comments. */
 interface Token {
   readonly text: string
   readonly start: number
   readonly end: number
 }
 
-/** The place of an edit, and what the names of its table are called there. */
+/** Where an edit applies, and the current names of the identifiers that it mentions. */
 interface Place {
   readonly file: string
   readonly start: number
@@ -21,14 +21,14 @@ interface Place {
 const TOKEN = /\s+|\/\/.*|\/\*[^]*?\*\/|('(?:\\.|[^'\\\n])*'|`(?:\\.|[^`\\])*`|#?[\w$]+|[^])/g
 
 /**
- * The source of the product, in which mutants find their places. They are given as they were when they were written, and go
- * on fitting when files are moved and formatted, and what they mention is renamed.
+ * Locates mutants' edits in the product's source. Edits are kept as originally written, and still apply after files
+ * are moved or reformatted and identifiers are renamed.
  */
 export class Places {
   readonly #texts = new Map<string, string>()
   readonly #tokens = new Map<string, readonly Token[]>()
 
-  /** @param root of the tree */
+  /** @param root the root of the tree */
   constructor(root: string) {
     for (const name of readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' })) {
       const file = `src/${name.replaceAll('\\', '/')}`
@@ -37,7 +37,7 @@ export class Places {
     }
   }
 
-  /** The changed files with their new text. Throws an Error if an edit has no place, or several. */
+  /** Returns the changed files with their new text. Throws if an edit matches nowhere or more than once. */
   edit(edits: readonly Edit[]): Map<string, string> {
     const changed = new Map<string, string>()
     for (const edit of edits) {
@@ -51,7 +51,7 @@ export class Places {
     return changed
   }
 
-  /** First looks in the file that the edit names, and for its very words, with comments and white space, then without. */
+  /** Searches the edit's own file first, and tries an exact match before ignoring comments and whitespace. */
   #find(edit: Edit, changed: ReadonlyMap<string, string>): Place {
     const text = changed.get(edit.file) ?? this.#texts.get(edit.file) ?? ''
     const at = text.indexOf(edit.find)
@@ -102,7 +102,7 @@ function placesIn(
   return places
 }
 
-/** What the names in `wanted` are called at a place, each the same throughout; undefined if the place is different. */
+/** Maps the names in `wanted` consistently to those at a position; undefined if the code there differs. */
 function namesAt(
   tokens: readonly Token[],
   at: number,
@@ -119,7 +119,7 @@ function namesAt(
   return names
 }
 
-/** Those that have the most names in common with the table. */
+/** The matches that share the most names with the edit. */
 function mostAlike(places: readonly Place[]): Place[] {
   const kept = ({ names }: Place): number => [...names].filter(([name, found]) => name === found).length
   const most = Math.max(...places.map(kept))
@@ -129,7 +129,7 @@ function mostAlike(places: readonly Place[]): Place[] {
 const scanner = ts.createScanner(ts.ScriptTarget.Latest, true)
 const known = new Map<string, boolean>()
 
-/** True for names that the project chooses: neither words of the language nor numbers. */
+/** True for identifiers, as opposed to keywords and numbers. */
 function isName(text: string): boolean {
   let result = known.get(text)
   if (result === undefined) {

@@ -1,6 +1,6 @@
 import { describe, type Verdict } from './workshop.ts'
 
-/** What happened to a mutant, as one line. */
+/** Formats a mutant's result as one line. */
 export function line({ mutant, caught, invalid, seconds }: Verdict): string {
   const time = `${seconds.toFixed(1)} s`
   if (invalid !== undefined) return `✖ ${mutant.name}: no mutant (${time}): ${invalid}`
@@ -9,7 +9,7 @@ export function line({ mutant, caught, invalid, seconds }: Verdict): string {
   return `✔ ${mutant.name} (${time}${seeds}): ${firstLine(caught.broke)}`
 }
 
-/** All verdicts as a Markdown table. */
+/** Formats all results as a Markdown table. */
 export function table(verdicts: readonly Verdict[]): string {
   const rows = verdicts.map(({ mutant, caught, invalid, seconds }) => [
     `\`${mutant.name}\``,
@@ -30,7 +30,7 @@ export function table(verdicts: readonly Verdict[]): string {
   return escaped.map((row) => `| ${row.join(' | ')} |`).join('\n')
 }
 
-/** The middle of the seeds that it took, over those that were caught by seeds; undefined: none was. */
+/** The median number of seeds needed, over mutants caught by seeds; undefined if there are none. */
 export function medianSeeds(verdicts: readonly Verdict[]): number | undefined {
   const seeds = verdicts.flatMap(({ caught }) => caught?.seeds ?? []).sort((a, b) => a - b)
   return seeds[Math.floor(seeds.length / 2)]

@@ -2,9 +2,9 @@ import { spawn } from 'node:child_process'
 import { RUN_TYPESCRIPT } from '../../scripts/lib/typescript.mjs'
 import type { Catcher } from './mutant.ts'
 
-/** What came of running seeds until one failed. */
+/** The result of running seeds until one fails. */
 export interface SeededResult {
-  /** The seed that failed, and what it broke. Absent: all passed. */
+  /** The failing seed and what it violated. Absent if all passed. */
   readonly seed?: number
   readonly broke?: string
 }
@@ -13,15 +13,14 @@ export type SeededCatcher = Exclude<Catcher, { kind: 'tests' }>
 
 const SIMULATION = 'campaigns/mutants/simulation-run.ts'
 
-/** The runners of seeds did not do what they are there for: the tree does not start. */
+/** The seed runner produced no result because the tree fails to start. */
 export class DoesNotStart extends Error {
   override readonly name = 'StartupError'
 }
 
 /**
- * Runs a catcher's seeds, from 1 on, in a process of its own, until one fails, all have passed or `timeoutMs` are over.
- * Time that is over without a failure counts as none found. Throws DoesNotStart where the process ends without
- * a result.
+ * Runs a catcher's seeds from 1 in a separate process, until one fails, all pass or `timeoutMs` elapses. A timeout
+ * counts as no failure found. Throws StartupError if the process exits without a result.
  */
 export async function runSeeds(
   root: string,

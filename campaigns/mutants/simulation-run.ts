@@ -1,8 +1,9 @@
 import { defaultsOf, scenarioOf } from '../sim/scenario.ts'
 import type { SeededResult } from './seeds.ts'
 
-// A process of its own for mutated clusters: `simulation-run.ts NODES SEEDS HOLDERS [FAULT …]` runs seeds from 1 on
-// until one breaks a rule, and prints what happened as JSON. With `recovery` for NODES, it runs that simulation.
+// Runs mutated clusters in their own process. `simulation-run.ts NODES SEEDS HOLDERS [FAULT …]` runs seeds from 1
+// until one violates an invariant, and prints the result as JSON. Pass `recovery` as NODES to run the recovery
+// simulation.
 const [nodes, seeds, leaseHolders] = process.argv.slice(2, 5).map(Number) as [number, number, number]
 const chosen = process.argv.slice(5)
 const recovery = process.argv[2] === 'recovery'

@@ -18,7 +18,7 @@ import { TRANSACTIONS } from './table/transactions.ts'
 import { TRANSFERS } from './table/transfers.ts'
 import type { Mutant } from './mutant.ts'
 
-/** All seeded bugs, in the order of the layers. */
+/** All seeded bugs, ordered by layer. */
 export const MUTANTS: readonly Mutant[] = [
   ...ELECTIONS,
   ...TRANSFERS,

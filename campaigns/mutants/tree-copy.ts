@@ -2,10 +2,10 @@ import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, write
 import { join } from 'node:path'
 import { temporaryFolder } from '../../test/support/temporary-folder.ts'
 
-/** What tests need of the tree. */
+/** The parts of the tree that tests need. */
 const PARTS = ['src', 'test', 'campaigns', 'protos', 'scripts', 'docs', 'package.json', 'tsconfig.json']
 
-/** A copy of the tree in a temporary folder, to be changed at will; the checkout is never touched. */
+/** A modifiable copy of the tree in a temporary directory. The checkout is never touched. */
 export class TreeCopy implements Disposable {
   readonly root: string
 
@@ -17,13 +17,13 @@ export class TreeCopy implements Disposable {
         cpSync(join(source, part), join(this.root, part), { recursive: true })
     }
     symlinkSync(join(source, 'node_modules'), join(this.root, 'node_modules'))
-    // What has been made of files goes by what is in them: all copies share it.
+    // The cache is keyed by file content, so all copies can share it.
     const cache = join(source, '.cache')
     mkdirSync(cache, { recursive: true })
     symlinkSync(cache, join(this.root, '.cache'))
   }
 
-  /** Puts changed files in place. Returns what puts the old ones back. */
+  /** Writes the changed files. Returns a function that restores the originals. */
   apply(changed: ReadonlyMap<string, string>): () => void {
     const before = [...changed.keys()].map((file) => [file, readFileSync(join(this.root, file))] as const)
     for (const [file, text] of changed) writeFileSync(join(this.root, file), text)

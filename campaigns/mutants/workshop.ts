@@ -5,33 +5,36 @@ import { Places } from './places.ts'
 import { DoesNotStart } from './seeds.ts'
 import { TreeCopy } from './tree-copy.ts'
 
-/** How long the seeds of one kind may take: of a mutant, and all of them on the unchanged source. */
+/** The timeouts for one catcher's seeds: on a mutant, and on the unchanged source. */
 const MUTANT_MS = 150_000
 const UNCHANGED_MS = 600_000
 
-/** What became of a mutant. */
+/** A mutant's result. */
 export interface Verdict {
   readonly mutant: Mutant
-  /** Undefined where nothing caught it, or it is not one. */
+  /** Undefined if nothing caught it, or if it is invalid. */
   readonly caught: Caught | undefined
-  /** Why it does not count: it cannot be built, compiled or started. */
+  /** Why it is invalid: it cannot be built, compiled or started. */
   readonly invalid: string | undefined
   readonly seconds: number
 }
 
 /**
- * Builds mutants in copies of the tree and lets their catchers loose on them, several at a time. The checkout is
- * never touched, and what happens to it meanwhile does not matter.
+ * Builds mutants in copies of the tree and runs their catchers, several in parallel. The checkout is never touched,
+ * and changes to it during the run have no effect.
  */
 export class Workshop implements Disposable {
   readonly #compiler: Compiler
   readonly #places: Places
-  /** One for each lane; the first mutant to need one takes it. */
+  /** One per lane, claimed by the first mutant that needs it. */
   readonly #copies: TreeCopy[] = []
   readonly #pristine: TreeCopy
   readonly #signal: AbortSignal
 
-  /** @param root of the tree. @param jobs how many mutants at a time. */
+  /**
+   * @param root the root of the tree
+   * @param jobs the number of mutants to run in parallel
+   */
   constructor(root: string, jobs: number, signal: AbortSignal) {
     this.#signal = signal
     this.#pristine = new TreeCopy(root)
@@ -41,8 +44,7 @@ export class Workshop implements Disposable {
   }
 
   /**
-   * The same tests, and the same seeds, on the unchanged source; `found` is told of each failure, of which there
-   * must be none.
+   * Runs the same tests and seeds on the unchanged source, where they must all pass. Calls `found` for each failure.
    */
   async unchanged(verdicts: readonly Verdict[], found: (problem: string) => void): Promise<void> {
     const checks = new Map<string, { catcher: Catcher; count: number }>()
@@ -63,7 +65,7 @@ export class Workshop implements Disposable {
     await this.#inLanes(jobs)
   }
 
-  /** Tries mutants; `done` is told of each as it ends. Resolves to the verdicts in the order of the mutants. */
+  /** Runs mutants, calling `done` as each finishes. Resolves to the results in the order of `mutants`. */
   async tryAll(mutants: readonly Mutant[], done: (verdict: Verdict) => void): Promise<Verdict[]> {
     const verdicts: Verdict[] = []
     const jobs = mutants.map((mutant, position) => async (copy: TreeCopy) => {
@@ -113,14 +115,13 @@ export class Workshop implements Disposable {
   }
 }
 
-/** Test files one by one: several mutants have some of them in common. */
+/** Splits a catcher into single test files, because mutants share some of them. */
 function partsOf(catcher: Catcher): Catcher[] {
   return catcher.kind === 'tests'
     ? catcher.files.map((file) => ({ kind: 'tests', files: [file] }))
     : [catcher]
 }
 
-/** A catcher in words. */
 export function describe(catcher: Catcher): string {
   switch (catcher.kind) {
     case 'tests':

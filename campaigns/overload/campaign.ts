@@ -23,12 +23,12 @@ const SAMPLE_MS = 25
 const MAX_SETTLE_MS = 5000
 /** How long a client process may take to respond; for a heavy client, beyond the scenario's duration. */
 const CLIENT_TIMEOUT_MS = 45_000
-/** Measuring goes on for this long after the heavy client has left, because cleaning up after it is work too. */
+/** Measurement continues this long after the heavy client has left, because cleaning up after it is work too. */
 const AFTERMATH_MS = 1000
-/** A short scenario is measured for this long. More would hide its stalls among undisturbed calls. */
+/** A short scenario is measured for this long. Any longer would hide its stalls among undisturbed calls. */
 const MIN_SECONDS = 6
 
-/** Runs scenarios on one cluster, and replaces the cluster after a death or a failure. */
+/** Runs scenarios on one cluster, and replaces the cluster after a crash or a failure. */
 export class Campaign implements AsyncDisposable {
   readonly #options: CampaignOptions
   readonly #say: (text: string) => void
@@ -69,7 +69,7 @@ export class Campaign implements AsyncDisposable {
       }
     }
     await Promise.all(this.#children.splice(0).map((child) => endProcess(child, 'SIGKILL')))
-    // A node that dies of leftover work dies of this scenario.
+    // A crash caused by leftover work counts against this scenario.
     if (this.#system && !this.#signal.aborted) await settle(this.#system)
     clearInterval(sampler)
     const deaths = this.#cluster.deaths()
@@ -108,7 +108,7 @@ export class Campaign implements AsyncDisposable {
 
     for (const child of goodClients) child.send('stop')
     const clients = await Promise.all(goodClients.map((child) => this.#receive<Observations>(child)))
-    // After a death there may be no leader to ask.
+    // After a crash there may be no leader to query.
     const hasLeaderChanged = this.#cluster.deaths().length === 0 && (await system.term()) !== term
     return { clients, heavy, hasLeaderChanged }
   }

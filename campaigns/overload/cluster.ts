@@ -63,7 +63,7 @@ export class LimitedCluster implements AsyncDisposable {
     const system = this.#system
     this.#system = undefined
     if (system) {
-      // An overloaded node may take long to shut down gracefully.
+      // An overloaded node may take a long time to shut down gracefully.
       await Promise.allSettled(system.members().map((member) => system.kill(member)))
       await system[Symbol.asyncDispose]()
     }

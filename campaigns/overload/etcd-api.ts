@@ -17,7 +17,7 @@ export interface WatchResponse {
   readonly events: readonly { readonly kv: { readonly value: Buffer } }[]
 }
 
-/** Opens a bidirectional stream on a connection of its own. */
+/** Opens a bidirectional stream on its own connection. */
 export function openStream<Response>(
   address: string,
   method: UnaryMethod,

@@ -10,7 +10,7 @@ import type { Observations } from './verdict.ts'
 export interface GoodClientOptions {
   readonly api: Api
   readonly address: string
-  /** Of keys that nobody else uses. */
+  /** A key prefix that no other client uses. */
   readonly prefix: string
 }
 
@@ -31,7 +31,7 @@ const leasedKey = Buffer.from(`${prefix}/leased`)
 const latencies = { put: new Array<number>(), get: new Array<number>(), watch: new Array<number>() }
 const errors: string[] = []
 const calls: Promise<unknown>[] = []
-/** When each put was sent whose event has not arrived, by its value. */
+/** The send time of each put whose event has not arrived yet, by value. */
 const awaited = new Map<string, number>()
 let measuredFrom = Infinity
 let isLeaseLost = false

@@ -1,4 +1,4 @@
-// A process that runs one scenario when it is told to, and sends back the outcome.
+// A process that runs one scenario on request, and sends back the outcome.
 import { once } from 'node:events'
 import { setPriority } from 'node:os'
 import { SCENARIOS, type Target } from './scenarios.ts'

@@ -6,7 +6,7 @@ import { grpcFrame } from '../../bench/etcd/h2load.ts'
 import { DATA, type DataSet, firstKeys, keyOf, scaled } from './data.ts'
 import { DiscardingConnection, ETCD, openStream, type WatchResponse } from './etcd-api.ts'
 
-/** What a heavy client is given. */
+/** The input to a heavy client. */
 export interface Target {
   readonly address: string
   readonly scale: number
@@ -70,7 +70,7 @@ async function resumeWatches({ address, scale, firstRevision }: Target): Promise
   const count = scaled(200, scale)
   const last = scaled(DATA.changes.keys, scale) - 1
   const stream = openStream<WatchResponse>(address, ETCD.watch.Watch!)
-  // The keys that changed last, so that every watch has to pass the whole history.
+  // Watch the keys that changed last, so that every watch has to scan the whole history.
   for (let i = 0; i < count; i++) {
     stream.write({ createRequest: { key: keyOf('changes', last - i), startRevision: firstRevision } })
   }

@@ -18,7 +18,7 @@ export interface Result {
   /** The highest sample of any node's anonymous resident memory. */
   readonly peakMiB: number
   readonly heavy?: { readonly outcome: string; readonly seconds: number } | undefined
-  /** Why the scenario did not run to its end. */
+  /** Why the scenario did not finish. */
   readonly failure?: string | undefined
 }
 

@@ -9,7 +9,7 @@ import { planOf } from './plan.ts'
 import { libraryIn } from './workload/library.ts'
 import { World } from './world.ts'
 
-/** A cluster on calm machines. A test makes the trouble itself. */
+/** A simulated cluster with no scheduled faults. Tests inject their own. */
 export class Calm {
   readonly world: World
 
@@ -21,7 +21,7 @@ export class Calm {
     runMicrotasks()
   }
 
-  /** The same with the simulator's own clients at work. */
+  /** Creates a cluster with the simulator's workload clients running. */
   static underLoad(seed: number, nodes: number): Calm {
     const calm = new Calm(seed, nodes)
     for (const client of calm.world.clients) client.begin()
@@ -29,12 +29,12 @@ export class Calm {
     return calm
   }
 
-  /** The client library on a machine of its own. */
+  /** Creates a library client on its own machine. */
   client(name: string): BalsaClient {
     return libraryIn(new Process(name, this.world.events), this.world, this.world.ids, Dice.of(1, name))
   }
 
-  /** Lets time pass, in milliseconds. */
+  /** Advances virtual time. */
   pass(milliseconds: number): void {
     runMicrotasks()
     const end = this.world.events.now + milliseconds
@@ -43,7 +43,7 @@ export class Calm {
     }
   }
 
-  /** Lets time pass until a call has succeeded. */
+  /** Advances virtual time until the call succeeds. Throws if it fails or never settles. */
   done<T>(call: Promise<T>): T {
     const outcome = new Outcome(call)
     for (let waits = 0; !outcome.settled && waits < 1000; waits++) this.pass(10)
@@ -52,7 +52,7 @@ export class Calm {
     return outcome.value!
   }
 
-  /** How the operations of the simulator's own clients ended, from a place in the history on. */
+  /** The outcome types of the workload's operations, starting at this index in the history. */
   outcomesSince(from: number): string[] {
     return this.world.history.slice(from).map(({ outcome }) => outcome.type)
   }

@@ -1,13 +1,13 @@
 import type { LogEntry, LogIndex, Term } from '../../src/raft/types.ts'
 
 /**
- * Every entry that any node ever wrote, with what stands before it: an entry is known by its index and its
- * checksum, which covers all before it. So an end of a log stands for the whole of it.
+ * Every entry that any node ever wrote, linked to its predecessor. An entry is identified by its index and its
+ * checksum, which covers all earlier entries, so the last entry of a log identifies the whole log.
  */
 export class EntryTree {
-  /** By index and checksum, the checksum before, and the term. */
+  /** The previous entry's checksum and this entry's term, keyed by index and checksum. */
   readonly #entries = new Map<number, { readonly before: number; readonly term: Term }>()
-  /** By index and term, the checksum: log matching says that there is one. */
+  /** Checksums by index and term. Log matching guarantees that there is only one for each. */
   readonly #byTerm = new Map<number, number>()
   readonly #broken: (what: string) => void
 
@@ -23,7 +23,9 @@ export class EntryTree {
     return this.#entries.get(keyOf(index, checksum))?.term
   }
 
-  /** @param before the checksum of the entry before it; undefined: the end of a log that was never seen. */
+  /**
+   * @param before the previous entry's checksum; undefined for the tail of a log that was never seen being written
+   */
   add({ index, term, checksum }: LogEntry, before: number | undefined): void {
     const name = keyOf(index, term)
     const known = this.#byTerm.get(name)
@@ -34,8 +36,8 @@ export class EntryTree {
   }
 
   /**
-   * The checksums of a whole log, by index, from its end. `known` is another log, changed into this one: what
-   * they have in common is not walked through.
+   * Returns the checksums of a whole log, by index, given its last entry. `known` is another log, which is updated in
+   * place; the prefix that the two share is not traversed.
    */
   path(lastIndex: LogIndex, lastChecksum: number, known: number[]): number[] {
     if (known.length > lastIndex + 1) known.length = lastIndex + 1

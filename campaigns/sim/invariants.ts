@@ -22,36 +22,36 @@ import { Shadow } from './shadow.ts'
 
 const LOG_STATE = Buffer.from(STATE_KEY).toString('latin1')
 
-/** What the first node to apply an entry made of it: every other one must come to the same. */
+/** The result of an entry on the first node that applied it. All other nodes must get the same result. */
 interface Applied {
   readonly outcome: string
   readonly hash: string
 }
 
 /**
- * The guarantees of Figure 3.2 and what they stand on, checked after every step over all nodes at once. It
- * believes no node: what is committed it works out from what is on the disks.
+ * Checks the guarantees of Figure 3.2, and the properties they rely on, across all nodes after every step. It trusts
+ * no node: it derives what is committed from the contents of the disks.
  */
 export class Invariants {
-  /** How often something was checked. */
+  /** The number of steps checked. */
   steps = 0
-  /** How often a snapshot was put in force. */
+  /** The number of snapshots installed. */
   installs = 0
   readonly shadows: ReadonlyMap<NodeId, Shadow>
-  /** How often a node went from one role to another. */
+  /** The number of role transitions of each kind. */
   readonly transitions = new Map<string, number>()
-  /** Elections won. */
+  /** The winner of each term's election. */
   readonly leaders = new Map<Term, NodeId>()
   readonly #tree: EntryTree
   readonly #broken: (rule: string, what: string) => void
-  /** The checksum of each committed entry, as far as any node knows; at 0 that of the start. */
+  /** The checksum of each entry that any node knows to be committed. Index 0 is the start of the log. */
   readonly #committed: number[] = [0]
-  /** The term in which each of them was committed. */
+  /** The term in which each of those entries was committed. */
   readonly #committedIn: Term[] = [0]
   readonly #applied: (Applied | undefined)[] = []
   readonly #votes = new Map<string, NodeId>()
 
-  /** @param broken is told which rule is broken, and how. */
+  /** @param broken called with the violated rule and a description */
   constructor(ids: readonly NodeId[], broken: (rule: string, what: string) => void) {
     this.shadows = new Map(ids.map((id) => [id, new Shadow(id, configurationOf(ids))]))
     this.#broken = broken
@@ -63,9 +63,9 @@ export class Invariants {
     return this.#committed.length - 1
   }
 
-  // ---- what nodes do ----
+  // ---- node events ----
 
-  /** A node has read its disk and begins again: nothing that it promised may be missing. */
+  /** A node has started from its disk. Nothing that it promised may be missing. */
   started(id: NodeId, found: RecoveredLog, appliedIndex: LogIndex): void {
     const node = this.shadows.get(id)!
     const { currentTerm, votedFor } = found.hardState
@@ -157,11 +157,11 @@ export class Invariants {
     node.lastApplied = view.lastApplied
     for (let index = before + 1; index <= view.commitIndex; index++) this.#commits(node, index)
     if (view.role === 'leader' && view.commitIndex > before) this.#checkCommitRule(node)
-    // What was committed in this step was committed by the configuration before it.
+    // Entries committed in this step were committed under the previous configuration.
     node.configuration = view.configurations.at(-1)!.configuration
   }
 
-  /** A message leaves: nothing is promised that the sender's disk does not hold (§3.8). */
+  /** A message is sent. It must not promise anything that is not on the sender's disk (§3.8). */
   sent(message: Message): void {
     const { from, to, term, type } = message
     const node = this.shadows.get(from)!
@@ -186,7 +186,7 @@ export class Invariants {
     }
   }
 
-  /** A batch of the node's log is on its disk. */
+  /** A batch was written to the node's log on disk. */
   logWritten(id: NodeId, changes: readonly Change[], durable: boolean): void {
     if (!durable) return
     const node = this.shadows.get(id)!
@@ -226,7 +226,10 @@ export class Invariants {
     }
   }
 
-  /** A snapshot's state is put in force: the same as all have at that entry, and the log says so already. */
+  /**
+   * A snapshot is installed. Its state must match that of all nodes at that entry, and the log on disk must already
+   * reflect it.
+   */
   installed(id: NodeId, { index, checksum }: LogPosition, hash: string): void {
     this.steps++
     this.installs++
@@ -258,13 +261,16 @@ export class Invariants {
 
   checkpointWritten(id: NodeId, index: LogIndex): void {
     const node = this.shadows.get(id)!
-    // One that was on its way when a snapshot took the place of its store counts for nothing any more.
+    // Ignore a checkpoint that was still being written when a snapshot replaced its store.
     node.checkpointIndex = Math.max(node.checkpointIndex, index)
   }
 
-  // ---- the rules ----
+  // ---- rules ----
 
-  /** The log is to begin behind a snapshot: what it committed is in it, what it acknowledged too, or contradicts it. */
+  /**
+   * The log is reset to start after a snapshot. The snapshot must cover everything the node committed, and either
+   * cover or conflict with everything it acknowledged.
+   */
   #reset(node: Shadow, { boundary, keepSuffix }: LogReset): void {
     const { index, checksum } = boundary
     if (index <= node.commitIndex) {
@@ -280,13 +286,13 @@ export class Invariants {
     if (keepSuffix) return
     const before = node.log
     node.log = this.#tree.path(index, checksum, before.slice())
-    // What contradicts it was never committed; of the rest, nothing may be forgotten.
+    // Entries that conflict with the snapshot were never committed. None of the others may be lost.
     let kept = node.promised.index
     while (node.log[kept] !== before[kept]) kept--
     node.promised = { index: kept, checksum: node.log[kept]! }
   }
 
-  /** Where the log begins on disk: no further than the checkpoint beside it, or where a snapshot says. */
+  /** On disk, the log must start no later than its checkpoint, or at the position of a newly installed snapshot. */
   #begins(node: Shadow, { boundary, stateDirectory }: LogState): void {
     if (stateDirectory !== node.stateDirectory) {
       node.stateDirectory = stateDirectory
@@ -314,7 +320,7 @@ export class Invariants {
     for (const read of output.refusedReads) reads.delete(read)
   }
 
-  /** While a lease holds, nobody else can have been elected (§6.4.1). */
+  /** While a lease is valid, no other leader can have been elected (§6.4.1). */
   #readUnderLease(id: NodeId, term: Term): void {
     for (const [later, leader] of this.leaders) {
       if (later > term) this.#fail('leases', `${id} served a lease read, but ${leader} leads term ${later}`)
@@ -354,7 +360,8 @@ export class Invariants {
       this.#fail('election safety', `${known} and ${node.id} both lead term ${view.term}`)
     }
     this.leaders.set(view.term, node.id)
-    // Late votes can make a leader of a term that others have left behind: what they committed it need not have.
+    // Delayed votes can elect a leader for a term that others have already left. It need not have what they committed
+    // since.
     let last = this.committedIndex
     while (this.#committedIn[last]! >= view.term) last--
     if (node.log[last] !== this.#committed[last]) {
@@ -362,7 +369,7 @@ export class Invariants {
     }
   }
 
-  /** What a node takes for committed is on a majority of disks, and the same everywhere. */
+  /** An entry that a node considers committed must be on a majority of disks, and identical everywhere. */
   #commits(node: Shadow, index: LogIndex): void {
     const checksum = node.log[index]!
     const known = this.#committed[index]
@@ -384,7 +391,10 @@ export class Invariants {
     this.#committedIn[index] = node.term
   }
 
-  /** A leader counts only for entries of its own term; those before it are committed with it (§3.6.2). */
+  /**
+   * A leader counts replicas only for entries of its own term; earlier entries are committed along with them
+   * (§3.6.2).
+   */
   #checkCommitRule({ id, log, term, commitIndex }: Shadow): void {
     const own = this.#tree.termOf(commitIndex, log[commitIndex]!)
     if (own !== term) {
@@ -413,14 +423,14 @@ export class Invariants {
     }
   }
 
-  /** A node sends a frame to a client of the library. */
+  /** A node sends a frame to a library client. */
   answers(id: NodeId, frame: Uint8Array, revision: number): void {
     for (const { body } of decodeServerFrame(frame).responses) {
       if (body.type === 'result') this.hasOwnWrite(id, body.result.revision, revision)
     }
   }
 
-  /** Whoever has written through a node must find the write there. */
+  /** A client that has written through a node must be able to read the write there. */
   hasOwnWrite(id: NodeId, written: number, revision: number): void {
     if (written > revision)
       this.#fail('own writes', `${id} responded with revision ${written}, but is only at ${revision}`)

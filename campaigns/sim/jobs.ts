@@ -5,37 +5,37 @@ import { RUN_TYPESCRIPT } from '../../scripts/lib/typescript.mjs'
 import type { PlanOptions } from './plan.ts'
 import type { RunResult } from './run.ts'
 
-/** What tells one run from another, so that it can be sent to a process and typed on a command line. */
+/** Everything that identifies a run, in a form that can be sent to a worker or typed on a command line. */
 export interface RunRequest extends PlanOptions {
   readonly seed: number
 }
 
 /**
- * A young generation that holds what an event allocates; and no stacks: clients make errors by the hundred, and
- * what breaks a rule is replayed anyway, where the stacks are.
+ * The young generation is large enough for what one event allocates. Stack traces are disabled because clients create
+ * hundreds of errors, and a failing seed is replayed with stack traces anyway.
  */
 const NODE_FLAGS = [...RUN_TYPESCRIPT, '--max-semi-space-size=32', '--stack-trace-limit=0']
 
 const WORKER = fileURLToPath(new URL('worker.ts', import.meta.url))
 
-/** One process for each processor. */
+/** One process per CPU. */
 export function defaultJobs(): number {
   return availableParallelism()
 }
 
-/** Seconds after which a run is given up: something goes round in circles. Most take less than one. */
+/** A run is assumed to be stuck in a loop and killed after this many seconds. Most take less than one. */
 const LONGEST_RUN_S = 90
 
-/** After so many runs a process makes room for a fresh one: whatever V8 and Node gather stays bounded. */
+/** A worker is replaced after this many runs, which bounds whatever V8 and Node accumulate. */
 const RUNS_OF_A_PROCESS = 2000
 
 /**
- * Runs what `next` hands out, in so many processes, until it has nothing more. Histories stay there: those of
- * the results are empty.
+ * Runs the requests returned by `next` in `jobs` processes, until there are no more. Histories are not sent back, so
+ * they are empty in the results.
  *
- * @param lost is told of a run that had no end, or whose process ended (out of memory, say), and why; the others go on in a fresh
- * one
- * @throws where a process ends before any has answered, or there is no `lost`
+ * @param lost called with the reason when a run times out or its process exits (out of memory, for example); the
+ *   remaining runs continue in a new process
+ * @throws if a process exits before any run has completed, or if a run is lost and `lost` is not given
  */
 export async function runAll(
   jobs: number,

@@ -1,7 +1,7 @@
 import type { LogIndex } from '../../src/raft/types.ts'
 import type { Expiry } from '../../src/wire/types.ts'
 
-/** Which keys have leases, worked out anew from the committed log. */
+/** Tracks which keys have leases, derived independently from the committed log. */
 export class LeasedKeys {
   readonly #grantedBy = new Map<bigint, LogIndex>()
   readonly #leases = new Map<string, bigint>()
@@ -11,18 +11,18 @@ export class LeasedKeys {
     return this.#leases.size
   }
 
-  /** An entry was answered with a lease. A repetition grants nothing. */
+  /** An entry's result contained a lease. A retried grant does not count again. */
   granted(lease: bigint, index: LogIndex): void {
     if (!this.#grantedBy.has(lease)) this.#grantedBy.set(lease, index)
   }
 
-  /** A key was put, with a lease or without, or deleted. */
+  /** A key was put, with or without a lease, or deleted. */
   changed(key: string, lease = 0n): void {
     if (lease === 0n) this.#leases.delete(key)
     else this.#leases.set(key, lease)
   }
 
-  /** The keys that go when leases end, in order. */
+  /** The keys that are deleted when these leases expire, in order. */
   endedBy({ leases, decidedAt }: Expiry): string[] {
     const ended = leases.filter((lease) => (this.#grantedBy.get(lease) ?? Infinity) <= decidedAt)
     const keys = [...this.#leases].filter(([, lease]) => ended.includes(lease)).map(([key]) => key)

@@ -1,4 +1,4 @@
-/** What a key held from a revision on. Without a value, it was deleted. */
+/** A key's state as of a revision. An undefined value means that it was deleted. */
 export interface Version {
   readonly revision: number
   readonly value: string | undefined
@@ -6,19 +6,19 @@ export interface Version {
   readonly version: number
 }
 
-/** A change of a key: what it was before, and what it is since. */
+/** A change to a key, with its previous and its new version. */
 export interface LedgerChange {
   readonly key: string
   readonly before: Version | undefined
   readonly now: Version
 }
 
-/** Where the ledger stands. Whatever is asked from now on must not be answered from before. */
+/** The ledger's current position. Requests sent from now on must not observe an earlier state. */
 export interface LedgerPosition {
-  /** The newest revision that an answer showed. */
+  /** The highest revision seen in any response. */
   readonly revision: number
-  /** History before this revision was given up. */
+  /** History before this revision has been compacted. */
   readonly compacted: number
-  /** The keys and values of fast writes that are acknowledged, and have no revision yet. */
+  /** The keys and values of fast writes that are acknowledged but have no revision yet. */
   readonly promised: readonly (readonly [key: string, value: string])[]
 }

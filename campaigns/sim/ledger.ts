@@ -10,13 +10,13 @@ import { PromisedWrites } from './promised-writes.ts'
 import type { StoredChange } from './stored.ts'
 import type { Answer, Asked, Seen } from './workload/operation.ts'
 
-/** Stands for the fast writes that a new leader brought back. They share a revision. */
+/** Represents the fast writes that a new leader recovered. They share one revision. */
 const RECOVERED = 'recovered'
 
 /**
- * What the committed log means, worked out anew from its commands: which write made which revision, and what
- * each key held at each of them. Every answer that a client gets is held to it at once: revisions tell an order
- * of all operations, so an answer that does not fit shows without a search.
+ * A model of the store, derived independently from the commands in the committed log: which write created each
+ * revision, and what each key held at each revision. Every client response is checked against it immediately.
+ * Revisions order all operations, so an inconsistent response is detected without a search.
  */
 export class Ledger {
   readonly #broken: (rule: string, what: string) => void
@@ -24,11 +24,13 @@ export class Ledger {
   /** The first write is at revision 2. */
   readonly #writes: (Operation | typeof RECOVERED | undefined)[] = [undefined, undefined]
   readonly #versions = new Map<string, Version[]>()
-  /** The changes of each revision, in their order. */
+  /** The changes of each revision, in order. */
   readonly #changes: LedgerChange[][] = []
-  /** Commands that had an effect, by session and sequence, and all commands without a session, by the value that they put. */
+  /**
+   * Commands that took effect, by session and sequence, and all commands without a session, by the value they put.
+   */
   readonly #executed = new Set<string>()
-  /** Values that were ever written, and values whose write was refused: no value may be in both. */
+  /** Values that were ever written, and values whose write was refused. No value may be in both sets. */
   readonly #stored = new Set<string>()
   readonly #refused = new Set<string>()
   /** Every session that was opened, in order. */
@@ -36,11 +38,11 @@ export class Ledger {
   readonly leased = new LeasedKeys()
   readonly promised: PromisedWrites
   #lastIndex = 0
-  /** The newest revision that an answer showed. Whatever is asked from now on must not show an older one. */
+  /** The highest revision seen in any response. Requests sent from now on must not observe an older one. */
   #seen = 0
   #compacted = 0
 
-  /** @param changed is told of each change of a key, in order */
+  /** @param changed called for each change to a key, in order */
   constructor(
     broken: (rule: string, what: string) => void,
     changed: (change: LedgerChange) => void = () => {},
@@ -55,25 +57,25 @@ export class Ledger {
     return this.#writes.length - 1
   }
 
-  /** What the answer to what is asked now has to show. */
+  /** The earliest state that a request sent now may observe. */
   get now(): LedgerPosition {
     return { revision: this.#seen, compacted: this.#compacted, promised: this.promised.open }
   }
 
-  /** The last change of a key that was applied. */
+  /** The latest applied version of a key. */
   newestOf(key: string): Version | undefined {
     return this.#versions.get(key)?.at(-1)
   }
 
-  /** The changes of a revision that was applied, in their order. */
+  /** The changes of an applied revision, in order. */
   changesOf(revision: number): readonly LedgerChange[] {
     return this.#changes[revision] ?? []
   }
 
   /**
-   * Some node applied an entry; the first time counts.
+   * A node applied an entry. Only the first node to do so counts.
    *
-   * @param present what the node has under a key since
+   * @param present looks up a key on that node after the entry
    */
   applied(
     entry: LogEntry,
@@ -120,7 +122,7 @@ export class Ledger {
     this.#executed.add(identity)
   }
 
-  /** The sessions decide which of these writes are new. Those have left their mark. */
+  /** Sessions determine which of these writes are new. The new ones are recognized by their effect on the state. */
   #recover({ data, index }: LogEntry, present: (key: Uint8Array) => KeyRecord | undefined): void {
     this.#writes.push(RECOVERED)
     const { revision } = this
@@ -142,15 +144,15 @@ export class Ledger {
     }
   }
 
-  /** A client counts a fast write as done. */
+  /** A fast write was acknowledged to a client. */
   counted(asked: Asked, { revision }: LedgerPosition): void {
     for (const [key, value] of effectsOf(asked))
       if (value !== undefined) this.#seen = Math.max(this.#seen, this.promised.promised(key, value, revision))
   }
 
   /**
-   * A client was answered. `before` is what `now` was when it asked; a stale read may show less, but never what
-   * never was.
+   * A client received a response. `before` is the value of `now` when the request was sent. A stale read may return
+   * an older state, but never one that did not exist.
    */
   answered(asked: Asked, answer: Answer, before: LedgerPosition): void {
     const { revision } = answer
@@ -183,9 +185,9 @@ export class Ledger {
     this.#seen = Math.max(this.#seen, asked.type === 'get' && asked.stale ? 0 : revision)
   }
 
-  /** A client was told that what it asked for was certainly not done. */
+  /** A client's request definitely failed, without taking effect. */
   refused(asked: Asked, code: string): void {
-    // A scan may last longer than its revision is kept.
+    // A scan's revision may be compacted before the scan finishes.
     if (asked.type === 'scan') return
     if (code === 'COMPACTED' && !(asked.type === 'get' && (asked.revision ?? Infinity) < this.#compacted))
       this.#broken('history', `${JSON.stringify(asked)} was refused, but revision ${this.#compacted} is readable`)
@@ -199,8 +201,9 @@ export class Ledger {
   }
 
   /**
-   * What is wrong with the changes that a state on disk holds, as of its revision: every version of a key that can be read
-   * must be there. Of a key that was deleted before the compaction, an older change must not be the newest.
+   * Describes what is wrong with the changes stored on disk as of this revision, if anything. Every readable version
+   * of a key must be present. If a key was deleted before the compaction, an older put must not be its newest stored
+   * change.
    */
   storedProblem(
     stored: readonly StoredChange[],
@@ -208,7 +211,7 @@ export class Ledger {
     compactedRevision: number,
   ): string | undefined {
     const found = new Map<string, StoredChange>()
-    /** The newest change of each key up to the compaction. */
+    /** The revision of each key's newest change up to the compaction. */
     const newest = new Map<string, number>()
     for (const change of stored) {
       found.set(`${change.revision} ${change.key}`, change)
@@ -238,7 +241,7 @@ export class Ledger {
     return undefined
   }
 
-  /** Leases have ended at the newest revision, and their keys go. */
+  /** Deletes the keys of leases that expired at the latest revision. */
   #end(expiry: Expiry): void {
     for (const key of this.leased.endedBy(expiry)) this.#put(Buffer.from(key), this.revision, undefined)
   }
@@ -293,7 +296,7 @@ export class Ledger {
     return versions[low - 1]
   }
 
-  /** The write stands at its revision, as it was asked for. */
+  /** Checks that the write was applied at its revision, exactly as requested. */
   #writeProblem(asked: Asked, answer: Answer): string | undefined {
     const { revision } = answer
     const operation = this.#writes[revision]!
@@ -320,7 +323,7 @@ export class Ledger {
     return this.#holds(asked, before) ? undefined : `the condition did not hold: the value was ${before?.value}`
   }
 
-  /** The keys with a prefix that were deleted at a revision, in their order. */
+  /** The keys with a prefix that were deleted at a revision, in order. */
   #deletedAt(prefix: string, revision: number): string[] {
     const deleted = [...this.#versions.keys()].filter((key) => {
       const version = key.startsWith(prefix) ? this.#versionAt(key, revision) : undefined
@@ -329,7 +332,7 @@ export class Ledger {
     return deleted.sort()
   }
 
-  /** A read of the past shows it, and none that had been given up. */
+  /** Checks that a historical read returns the requested revision, and that this had not been compacted. */
   #pastProblem(
     asked: Extract<Asked, { type: 'get' }>,
     answer: Answer,
@@ -340,7 +343,7 @@ export class Ledger {
     return this.#readProblem(asked, answer)
   }
 
-  /** What was read, or what a condition was found not to hold against, was there at that revision. */
+  /** Checks that the data that was read, or that a condition failed against, existed at that revision. */
   #readProblem(asked: Asked, { revision, entries, keys, current }: Answer): string | undefined {
     const differs = (key: string, seen: Seen | undefined) => this.#difference(key, revision, seen)
     switch (asked.type) {
@@ -401,7 +404,7 @@ function firstValueOf(operation: Operation): Uint8Array | undefined {
   return undefined
 }
 
-/** Whether it changed something. */
+/** True if the request changed something. */
 function isEffective(asked: Asked, answer: Answer): boolean {
   if (asked.type === 'get') return false
   return asked.type === 'put' || asked.type === 'putMany' || answer.succeeded === true

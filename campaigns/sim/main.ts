@@ -155,7 +155,7 @@ async function runMany(): Promise<void> {
     clearInterval(progress)
   }
   console.log(summary(totals, elapsed()))
-  // Once more, where they can be found after a long run.
+  // Repeat the failures at the end, where they are easy to find after a long run.
   for (const [failing, rule] of failures) console.log(`${rule}: ${replayCommand(failing, options)}`)
   console.log(lastLine(totals))
   process.exitCode = totals.violations > 0 ? 1 : 0
@@ -199,7 +199,7 @@ async function makeSmaller(seed: number): Promise<void> {
   process.exitCode = 1
 }
 
-/** A rule was broken: which, how, and the one command that does it again. */
+/** Prints which rule was violated, how, and the command that reproduces it. */
 function tell(seed: number, { rule, what, at }: Breach, failing: PlanOptions): void {
   console.log(`\nseed ${seed}: ${rule} violated at ${(at / 1000).toFixed(3)} s: ${what}`)
   console.log(`  ${replayCommand(seed, failing)}\n`)

@@ -1,6 +1,6 @@
 import type { TraceLine } from './trace.ts'
 
-/** A sequence diagram for Mermaid of what happened in a window of time. */
+/** Renders trace lines as a Mermaid sequence diagram. */
 export function sequenceDiagram(lines: readonly TraceLine[], ids: readonly string[]): string {
   const told = lines.filter(({ who }) => ids.includes(who) || who === '!')
   const parts = ['sequenceDiagram', ...ids.map((id) => `  participant ${id}`)]
@@ -13,7 +13,7 @@ export function sequenceDiagram(lines: readonly TraceLine[], ids: readonly strin
   return parts.join('\n') + '\n'
 }
 
-/** Mermaid takes a semicolon or a number sign for the end of a statement. */
+/** Mermaid treats a semicolon or a hash sign as the end of a statement. */
 function escaped(text: string): string {
   return text.replaceAll(/[;#]/g, ',').replaceAll('\n', ' ')
 }

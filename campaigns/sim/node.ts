@@ -35,14 +35,14 @@ const MiB = 1024 * 1024
 
 const OLD_FEATURES = FEATURES.filter((name) => name !== READ_INDEX_FEATURE && name !== FORWARD_FEATURE)
 
-/** The cluster that a node belongs to, with whoever checks it. */
+/** The cluster that a node belongs to, including its checkers. */
 export interface NodeHost extends Pick<Stage, 'broken' | 'events' | 'trace'> {
   readonly plan: Omit<Plan, 'faults'>
   readonly network: Network
   readonly ids: readonly NodeId[]
   readonly invariants?: Invariants
   readonly stored?: StoredStates
-  /** Called each time that any node has applied an entry. */
+  /** Called whenever any node applies an entry. */
   applied(entry: LogEntry, result: ApplyResult, machine: StateMachine, hash: string): void
   /** Called for each request that a node's router has completed successfully. */
   served?(node: SimulatedNode, request: Request): void
@@ -51,7 +51,7 @@ export interface NodeHost extends Pick<Stage, 'broken' | 'events' | 'trace'> {
 /** How a node is installed. */
 export interface NodeSetup {
   readonly clusterName: string
-  /** The feature level that it knows until it is upgraded, if the plan has an upgrade for it. */
+  /** The highest feature level that it supports before its upgrade, if the plan includes one. */
   readonly oldLevel: number
   /** The user that every caller is authenticated as. */
   readonly user: string | undefined
@@ -63,7 +63,7 @@ const DEFAULT_SETUP: NodeSetup = Object.freeze({
   user: undefined,
 })
 
-/** One machine of the cluster: its disk, and whatever runs on it. */
+/** One machine in the cluster: its disk and the process running on it. */
 export class SimulatedNode {
   readonly id: NodeId
   readonly disk: SimulatedDisk
@@ -74,16 +74,16 @@ export class SimulatedNode {
   readonly #names: Dice
   #process: Process | undefined
   #replica: Replica | undefined
-  /** The speed of its clock while nothing is wrong with it. */
+  /** The rate of its clock when no fault affects it. */
   readonly #soundClockRate: number
   #clockRate: number
-  /** While it runs on an older copy of its disk: the newest. */
+  /** The up-to-date disk image, saved while the node runs on an older copy. */
   #newest: DiskImage | undefined
-  /** The requests that its router has taken and not finished. */
+  /** Requests that its router has accepted but not finished. */
   readonly requests = new Set<Request>()
-  /** How often it was started. */
+  /** The number of times it has been started. */
   starts = 0
-  /** The highest feature level that the release on it knows. */
+  /** The highest feature level that its release supports. */
   #knownLevel: number
 
   constructor(world: NodeHost, id: NodeId, { clusterName, oldLevel, user } = DEFAULT_SETUP) {
@@ -117,7 +117,7 @@ export class SimulatedNode {
     return this.#replica !== undefined && this.#process?.alive === true
   }
 
-  /** Where requests go in; undefined while it is down. */
+  /** The entry point for requests; undefined while the node is down. */
   get store(): Store | undefined {
     return this.up ? this.#replica!.store : undefined
   }
@@ -126,7 +126,7 @@ export class SimulatedNode {
     return this.up ? this.#replica : undefined
   }
 
-  /** Starts it, unless something runs here. */
+  /** Starts the node unless it is already running. */
   start(): void {
     if (this.#process?.alive) return
     const process = new Process(this.id, this.#world.events)
@@ -142,7 +142,7 @@ export class SimulatedNode {
     this.#world.events.after(milliseconds, () => this.start())
   }
 
-  /** The process dies, or with `power` the machine. False: nothing was running. */
+  /** Crashes the process or, with `power`, the machine. Returns false if nothing was running. */
   crash(power: boolean): boolean {
     const process = this.#process
     if (process === undefined || !process.alive) return false
@@ -151,12 +151,12 @@ export class SimulatedNode {
     return true
   }
 
-  /** It runs a release that does not know the newest feature level. */
+  /** True if its release does not support the newest feature level. */
   get isOld(): boolean {
     return this.#knownLevel < NEWEST_LEVEL
   }
 
-  /** From now on it runs the newest release. */
+  /** Switches the node to the newest release. */
   upgrade(): void {
     if (!this.isOld) return
     this.#world.trace.note(this.id, () => 'is upgraded')
@@ -164,21 +164,21 @@ export class SimulatedNode {
     if (this.crash(false)) this.start()
   }
 
-  /** It dies so many I/O steps from now. */
+  /** Crashes the node after this many I/O steps. */
   crashAtIo(steps: number, power: boolean): void {
     this.#ioCrashPower = power
     this.disk.temper.crashIn = steps
   }
 
-  /** It dies while it writes the next batch of that kind. */
+  /** Crashes the node while it writes the next matching batch. */
   crashAtWrite(isMeant: (database: string, changes: readonly Change[]) => boolean, power: boolean): void {
     this.#ioCrashPower = power
     this.disk.temper.crashAt = isMeant
   }
 
   /**
-   * Starts it on an older image of its disk, which a running peer knows to be one: it must take no part, and stop. Then
-   * the newest one is put back.
+   * Starts the node on an older image of its disk, which a running peer can detect. The node must stop without
+   * participating. The up-to-date image is then restored.
    */
   startOnOlderCopy(image: DiskImage): void {
     this.#newest = this.disk.image()
@@ -187,25 +187,25 @@ export class SimulatedNode {
     this.start()
   }
 
-  /** Whether it has an older copy of its disk. */
+  /** True while it runs on an older copy of its disk. */
   get onOlderCopy(): boolean {
     return this.#newest !== undefined
   }
 
-  /** A clean stop, as by SIGTERM: a leader first transfers its leadership. */
+  /** A graceful shutdown, as with SIGTERM. A leader transfers leadership first. */
   stop(): void {
     const { replica } = this
     this.#world.trace.note(this.id, () => 'receives a stop request')
     void replica?.leadership.drain().then(() => replica.stop())
   }
 
-  /** It is asked to transfer leadership: to `to`, or to the first that is ready. */
+  /** Requests a leadership transfer to `to`, or to the first node that is ready. */
   transferLeadership(to: NodeId | undefined): void {
     this.#world.trace.note(this.id, () => `receives a request to transfer leadership to ${to ?? 'any node'}`)
-    this.replica?.leadership.begin(to).catch(() => {}) // it does not lead, or nobody took over in time
+    this.replica?.leadership.begin(to).catch(() => {}) // not the leader, or no node took over in time
   }
 
-  /** False: it is down, or paused already. */
+  /** Returns false if the node is down or already paused. */
   pause(): boolean {
     const process = this.#process
     if (process === undefined || !process.alive || process.paused) return false
@@ -231,7 +231,7 @@ export class SimulatedNode {
     this.#process?.clock.jump(milliseconds)
   }
 
-  /** Nothing is wrong with it any more. */
+  /** Clears all faults, and makes sure that the node is upgraded and running. */
   heal(): void {
     const { temper } = this.disk
     temper.slowness = 1
@@ -246,7 +246,7 @@ export class SimulatedNode {
     this.start()
   }
 
-  /** Adds the optional parts of a node to a replica that is about to start. */
+  /** Adds a node's optional components to a replica that is about to start. */
   protected equip?(replica: Replica, process: Process): Promise<void>
 
   async #boot(process: Process): Promise<void> {
@@ -365,7 +365,7 @@ export class SimulatedNode {
     this.#world.broken('features', `${this.id} runs an older release, but received ${what}`)
   }
 
-  /** An older release would have to stop at an entry that it does not know. */
+  /** An older release would have to stop at an entry that it does not support. */
   #expectKnown(entry: LogEntry): void {
     const needed = levelOf(entry, this.id)
     if (needed > this.#knownLevel)
@@ -375,7 +375,7 @@ export class SimulatedNode {
       )
   }
 
-  /** The process ended by itself: whoever looks after it starts it again in a moment. */
+  /** The process exited on its own. Restarts it shortly, as a supervisor would. */
   #ended(process: Process, reason: unknown): void {
     if (!process.alive) return
     const why = reason === undefined || reason instanceof Error ? reason : new Error('a non-Error value was thrown')
@@ -399,7 +399,7 @@ export class SimulatedNode {
   }
 }
 
-/** Disks fail and fill up; nothing else may end a node. */
+/** Only a failed or full disk may stop a node. */
 export function isExcusable(why: unknown): boolean {
   if (why instanceof DamagedDataError) return false
   return why instanceof DiskError || why instanceof DiskFullError
@@ -435,7 +435,9 @@ function configOf({ plan, ids }: NodeHost, id: NodeId, clusterName: string): Nod
   })
 }
 
-/** The feature level that `node` needs for an entry. The configuration that removes it need not reach it. */
+/**
+ * The feature level that `node` needs for an entry. A configuration that removes the node does not have to reach it.
+ */
 function levelOf(entry: LogEntry, node: NodeId): number {
   if (entry.kind === EntryKind.FeatureLevel) return decodeFeatureLevel(entry.data)
   if (entry.kind === EntryKind.Expiry && decodeExpiry(entry.data).renewed !== undefined) return Level.Identity

@@ -6,9 +6,9 @@ import type { Fault } from './faults/fault.ts'
 import { FAULTS } from './faults/index.ts'
 import type { World } from './world.ts'
 
-/** One thing that will go wrong. */
+/** A scheduled fault. */
 export interface PlannedFault<Target = World> {
-  /** Its place in the whole plan; a shrunk plan keeps the places. */
+  /** Its index in the full plan. Shrinking a plan preserves these numbers. */
   readonly number: number
   readonly fault: Fault<Target>
   readonly at: number
@@ -16,7 +16,7 @@ export interface PlannedFault<Target = World> {
   readonly seed: number
 }
 
-/** Everything about a run that its seed decides before it begins. Times in milliseconds of virtual time. */
+/** Everything that the seed determines before a run starts. Times are in milliseconds of virtual time. */
 export interface Plan {
   readonly seed: number
   readonly nodes: number
@@ -33,59 +33,62 @@ export interface Plan {
   readonly tuning: Omit<KvTuning, 'cacheBytes'>
   readonly history: RetentionPolicy
   readonly clients: number
-  /** Operations under way at a time, of each client. */
+  /** The number of concurrent operations per client. */
   readonly workers: number
-  /** How long a worker waits after each operation, on average: it asks for less while the cluster is in trouble. */
+  /** The mean time a worker waits after each operation. The load therefore drops while the cluster is unavailable. */
   readonly thinkMs: number
-  /** Instead, how many operations a second come up at each client, on average, whatever became of those before. */
+  /**
+   * If set, replaces think time: the mean number of new operations per second per client, regardless of earlier
+   * outcomes.
+   */
   readonly arrivals: number | undefined
-  /** Clients that stay on one node, and make unary calls. */
+  /** The number of clients that stay on one node and make unary calls. */
   readonly unaryClients: number
-  /** The average time between two operations of each of them, while all is well. */
+  /** The mean time between a unary client's operations while the cluster is healthy. */
   readonly unaryThinkMs: number
   readonly timeoutMs: number
   readonly keys: number
-  /** Clients that hold leases. */
+  /** The number of clients that hold leases. */
   readonly leaseHolders: number
-  /** Clients that take locks. */
+  /** The number of clients that acquire locks. */
   readonly lockTakers: number
-  /** The speed of each clock differs from that of time by up to this part. */
+  /** The maximum fraction by which a clock's rate differs from virtual time. */
   readonly clockDrift: number
-  /** Clients also read under the leader's lease, and expect the same of it as of any other read. */
+  /** If true, clients also use lease reads, and expect the same guarantees as from any other read. */
   readonly leaseReads: boolean
-  /** Until when things go wrong. */
+  /** The time at which fault injection ends. */
   readonly troubleMs: number
   readonly faults: readonly PlannedFault[]
-  /** The nodes that begin with an older release, with the times at which they are upgraded. */
+  /** The nodes that start on an older release, with the times at which they are upgraded. */
   readonly upgrades: ReadonlyMap<NodeId, number>
 }
 
 export interface PlanOptions {
   /** Simulates archives, standbys and restores across several clusters. Default: one cluster and its clients. */
   readonly recovery?: boolean | undefined
-  /** How many nodes a cluster may have. */
+  /** The cluster sizes to choose from. */
   readonly nodes: readonly number[]
-  /** The names of the faults to choose from; empty: none. */
+  /** The names of the faults to choose from. If empty, no faults are injected. */
   readonly faults: readonly string[]
-  /** Default: at random, 30 s at the least. */
+  /** How long faults are injected. Default: random, at least 30 s. */
   readonly troubleMs?: number | undefined
   /** Only the faults with these numbers. Default: all. */
   readonly only?: readonly number[] | undefined
   /**
-   * How many client operations come up in a simulated second, on average, whether those before were answered or not.
-   * Default: workers wait for their answers, and think for a while that is drawn.
+   * The mean number of new client operations per simulated second, whether or not earlier ones have completed.
+   * Default: workers wait for each response, then pause for a random think time.
    */
   readonly rate?: number | undefined
   /**
-   * How many clients hold leases. Leases rely on clocks that go about equally fast. So with such clients, no fault changes a clock:
-   * each has a small drift instead. Default: none.
+   * The number of clients that hold leases. Leases require clocks that run at roughly the same rate, so these clients
+   * disable clock faults; each clock gets a small drift instead. Default: none.
    */
   readonly leaseHolders?: number | undefined
-  /** How many clients take locks, which have leases. Default: none. */
+  /** The number of clients that acquire locks, which use leases. Default: none. */
   readonly lockTakers?: number | undefined
   /**
-   * The speed of each clock differs from that of time by up to this part, where leases are used. Default: as much as they
-   * allow.
+   * The maximum fraction by which a clock's rate differs from virtual time when leases are used. Default: the most
+   * that leases tolerate.
    */
   readonly clockDrift?: number | undefined
 }
@@ -96,28 +99,29 @@ export const DEFAULT_PLAN: PlanOptions = Object.freeze({ nodes: [1, 3, 5, 7], fa
 
 const SIZE_WEIGHTS: Readonly<Record<number, number>> = Object.freeze({ 1: 4, 3: 60, 5: 28, 7: 8 })
 
-/** No seed has fewer kinds of fault than this, where there are as many to choose from. */
+/** The minimum number of fault kinds per seed, if that many are available. */
 const LEAST_KINDS = 3
 
-/** Before the first fault the cluster has this long to come up. */
+/** The time that the cluster has to start up before the first fault. */
 const CALM_MS = 2500
 
 /**
- * At a fixed rate each client has so many workers: what comes up while the cluster is in trouble waits for one, and
- * is asked soon after. More would leave more writes open at once than the checker can put in order.
+ * The number of workers per client at a fixed rate. Operations that arrive while the cluster is unavailable wait for
+ * a free worker and are sent soon afterward. More workers would leave more concurrent writes than the checker can
+ * order.
  */
 const WORKERS_AT_A_RATE = 4
 
 /**
- * Holders of leases stop after nine tenths of the time, and so do leaders that read under theirs. So one clock may be faster
- * than another by a ninth: 1.05 / 0.95 is less.
+ * Lease holders stop relying on a lease after nine tenths of its duration, as do leaders that serve lease reads. One
+ * clock may therefore be up to a ninth faster than another, and 1.05 / 0.95 is within that limit.
  */
 const CLOCK_DRIFT = 0.05
 
-/** The part of a fixed rate that comes from unary clients. */
+/** The fraction of a fixed rate that comes from unary clients. */
 const UNARY_SHARE = 0.3
 
-/** What the seed stands for. */
+/** Derives the plan from a seed. */
 export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan {
   const dice = Dice.of(seed, 'plan')
   const nodes = dice.weighted(options.nodes, (size) => SIZE_WEIGHTS[size] ?? 1)
@@ -142,7 +146,7 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
     slowestSyncMs: syncMs * dice.pick([10, 50]),
     checkpointIntervalMs: dice.pick([100, 500, 1000, 5000]),
     logTailBytes: dice.pick([1024, 8 * 1024, 1024 * 1024]),
-    // Mostly so little that who was away for a moment needs a snapshot.
+    // Usually so small that even a briefly absent node needs a snapshot.
     logKeepBytes: Dice.of(seed, 'compaction').pick([0, 0, 1024, 4096, 1024 * 1024]),
     cacheBytes: dice.pick([0, 4096, 1024 * 1024]),
     limits: limitsOf(dice, options),
@@ -167,7 +171,7 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
   }
 }
 
-/** How fast the clock of a machine goes while nothing is wrong with it. */
+/** The rate of a machine's clock when no fault affects it. */
 export function clockRateOf(
   { seed, clockDrift }: Pick<Plan, 'clockDrift' | 'seed'>,
   machine: string,
@@ -187,14 +191,14 @@ function limitsOf(dice: Dice, options: PlanOptions): KvLimits {
   const shortTtl = { minSessionTtlMs: 500, defaultSessionTtlMs: dice.pick([1000, 3000]) }
   return Object.freeze({
     ...KV_LIMITS,
-    // So about two thirds of the holders' leases are long.
+    // This makes about two thirds of the holders' leases count as long.
     ...(hasLeases(options) && { longLeaseMs: 2000 }),
     ...(dice.chance(0.4) && shortTtl),
     ...(dice.chance(0.15) && { maxSessions: 2 + dice.below(2) }),
   })
 }
 
-/** In some runs the cluster is upgraded, node after node in any order. */
+/** In some runs, the cluster is upgraded one node at a time, in random order. */
 function upgradesOf(seed: number, nodes: number, troubleMs: number): ReadonlyMap<NodeId, number> {
   const dice = Dice.of(seed, 'upgrades')
   if (!dice.chance(0.2)) return new Map()
@@ -202,14 +206,14 @@ function upgradesOf(seed: number, nodes: number, troubleMs: number): ReadonlyMap
   return new Map(ids.map((id) => [id, dice.between(0, troubleMs)]))
 }
 
-/** Mostly so small rows and so few guards that a run of half a minute cleans all the time. */
+/** Usually picks rows so small and guards so few that cleaning runs constantly during a 30-second run. */
 function tuningOf(seed: number): Omit<KvTuning, 'cacheBytes'> {
   const dice = Dice.of(seed, 'rows')
   return Object.freeze({
     rowBytes: dice.pick([1, 200, 200, 400, 400, 8 * 1024]),
     rowChanges: dice.pick([4, 5, 8, 16]),
     maxTombstones: dice.pick([0, 0, 0, 10]),
-    // So the few dozen keys of a deletion are as many as a million in practice.
+    // This makes deleting a few dozen keys behave like deleting a million in production.
     deletionsPerTurn: dice.pick([1, 1, 3, 1000]),
   })
 }
@@ -248,7 +252,7 @@ export function faultsOf<Target>(
   const gap = dice.pick([600, 1200, 2500])
   const planned: PlannedFault<Target>[] = []
   let at = CALM_MS
-  // Each kind once before chance decides, so that none of them is left out.
+  // Use each kind once before picking at random, so that none is left out.
   for (const first = [...kinds]; ;) {
     at += dice.exponential(gap)
     if (at >= troubleMs && first.length === 0) break

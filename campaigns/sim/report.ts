@@ -1,6 +1,6 @@
 import type { Totals } from './totals.ts'
 
-/** How it goes, in a line. `elapsedMs`: since it began. */
+/** A one-line progress report. `elapsedMs` is the time since the start. */
 export function progressLine(totals: Totals, elapsedMs: number): string {
   const { seeds, simulatedMs, violations, operations, faults } = totals
   const faultCount = [...faults.values()].reduce((sum, count) => sum + count, 0)
@@ -14,7 +14,7 @@ export function progressLine(totals: Totals, elapsedMs: number): string {
   ].join(' · ')
 }
 
-/** All that was counted. */
+/** A report of all counters. */
 export function summary(totals: Totals, elapsedMs: number): string {
   if (totals.recovery.size > 0) return recoverySummary(totals, elapsedMs)
   const { events, realMs, simulatedMs, checks, operations, committed } = totals

@@ -10,28 +10,28 @@ import { World } from './world.ts'
 import type { Recorded } from './workload/client.ts'
 import { LONGEST_TTL_MS } from './workload/lease-holder.ts'
 
-/** What a run came to. */
+/** The result of a run. */
 export interface RunResult {
   readonly seed: number
   readonly breach: Breach | undefined
-  /** Of everything that happened: the same for every run of the seed. */
+  /** A hash of everything that happened. It is identical for every run of the same seed. */
   readonly traceHash: string
   readonly events: number
   readonly simulatedMs: number
   readonly realMs: number
   readonly nodes: number
   readonly faults: Readonly<Record<string, number>>
-  /** How many operations ended in which way. */
+  /** The number of operations with each outcome. */
   readonly outcomes: Readonly<Record<string, number>>
-  /** What became of the states on disk, such as `rows deleted`, and how often. */
+  /** Counts of cleaning events in the on-disk state, such as `rows deleted`. */
   readonly cleaning: Readonly<Record<string, number>>
-  /** What became of the watches, such as `compacted`, and how often. */
+  /** Counts of watch events, such as `compacted`. */
   readonly watches: Readonly<Record<string, number>>
-  /** What became of those who wanted a lock, such as `granted`, and how often. */
+  /** Counts of lock outcomes, such as `granted`. */
   readonly turns: Readonly<Record<string, number>>
-  /** What became of fast writes, such as `done when applied`, and how often. */
+  /** Counts of fast write outcomes, such as `done when applied`. */
   readonly fastWrites: Readonly<Record<string, number>>
-  /** The ways that successful requests took, such as `reads at followers`, and how often. */
+  /** Counts of the paths that successful requests took, such as `reads at followers`. */
   readonly requests: Readonly<Record<string, number>>
   /** Role changes, such as `follower → preCandidate`. */
   readonly transitions: Readonly<Record<string, number>>
@@ -39,34 +39,40 @@ export interface RunResult {
   readonly committed: number
   readonly checks: number
   readonly history: readonly Recorded[]
-  /** Only in a simulation of recovery: what was exercised, and how often. */
+  /** Recovery simulations only: how often each case was exercised. */
   readonly recovery?: Readonly<Record<string, number>>
 }
 
-/** A run goes on until so many operations were answered. */
+/** A run continues until this many operations have succeeded. */
 const LEAST_ANSWERS = 200
 
-/** When all is well again: how long it may take until there is a leader, in election time-outs, and all agree. */
+/** After the faults end, all nodes must agree on a leader within this many election timeouts, plus `RECOVERY_MS`. */
 const ELECTIONS = 20
 const RECOVERY_MS = 6000
 
-/** How long a write may take then, with all that leaves late or is sent again. */
+/** How long a write may take after the faults end, including delayed and retransmitted messages. */
 const WRITE_MS = 500
-/** A watcher may have to find out first that its node is silent, in milliseconds. */
+/**
+ * The time allowed for watchers to catch up, in milliseconds. They may first have to detect that their node is
+ * unresponsive.
+ */
 const NEWS_MS = 10_000
 
-/** The time until somebody who waits for a lock finds out that the node is silent, with a slow clock, in milliseconds. */
+/** How long a lock waiter with a slow clock takes to detect that its node is unresponsive, in milliseconds. */
 const SILENCE_MS = 5500
-/** The time that one turn may take in the queue for a lock then, in milliseconds. */
+/** The time allowed for each turn in a lock's queue after the faults end, in milliseconds. */
 const TURN_MS = 1000
 
-/** A key with this TTL must expire within so many terms, although each is shorter than the TTL. Each counts for a second at least. */
+/**
+ * A key with this TTL must expire within this many terms, even though each is shorter than the TTL. Each term counts
+ * for at least one second.
+ */
 const RESTARTS = Object.freeze({ ttlMs: 4000, termMs: 2000, terms: 8 })
 
-/** How long a run may take at the most, in milliseconds of virtual time. */
+/** The maximum duration of a run, in milliseconds of virtual time. */
 const LONGEST_MS = 240_000
 
-/** Runs a plan from its beginning to its end, or to the first rule that is broken. */
+/** Runs a plan to completion or to the first violation. */
 export function run(plan: Plan, write?: (line: TraceLine) => void): Promise<RunResult> {
   return outsidePromises(() => new Run(new World(plan, write)).toItsEnd())
 }
@@ -112,7 +118,7 @@ class Run {
     return this.#world.until(end, done)
   }
 
-  /** Everything that went wrong is put right: from here on the cluster has to serve. */
+  /** Ends all faults. From here on, the cluster must be available. */
   #heal(): void {
     const { nodes, clients, takers } = this.#world
     this.#world.endFaults()
@@ -128,7 +134,7 @@ class Run {
     if (!found) this.#world.broken('liveness', `no leader within ${limit} ms after the faults ended`)
   }
 
-  /** Whom all nodes follow. */
+  /** The leader that all nodes follow, if there is one. */
   #allFollow(): NodeId | undefined {
     const { leader, invariants } = this.#world
     if (leader === undefined) return undefined
@@ -138,7 +144,7 @@ class Run {
     return leader
   }
 
-  /** The workload has its operations, all of them end, and every client is served. */
+  /** The workload completes enough operations, none is left hanging, and every client is served. */
   #expectService(): void {
     const { events, plan, history } = this.#world
     const clients = [...this.#world.clients, ...this.#world.unaryClients]
@@ -170,8 +176,8 @@ class Run {
   }
 
   /**
-   * Everybody who wants a lock gets it. Those who died with it keep it until their leases end, and those who wait may first have to find
-   * out that their node is silent.
+   * Every client that wants a lock gets it. Crashed holders keep their locks until their leases expire, and waiters
+   * may first have to detect that their node is unresponsive.
    */
   #expectLocks(): void {
     const { events, takers } = this.#world
@@ -180,7 +186,7 @@ class Run {
       this.#world.broken('locks', `a client is still waiting for a lock ${Math.round(limit)} ms after the faults ended`)
   }
 
-  /** The time until a lease has ended that nobody keeps alive: half a second late at the most, and what a write takes. */
+  /** The time until an abandoned lease has expired: its TTL, up to half a second of delay, and one write. */
   get #leaseLimitMs(): number {
     return (LONGEST_TTL_MS + 2 * CHECK_MS) / (1 - this.#world.plan.clockDrift) + WRITE_MS
   }
@@ -230,7 +236,7 @@ class Run {
     this.#world.broken('operations end', `${stuck()?.id} never finished a ${request?.method.name} request`)
   }
 
-  /** With nothing under way, all nodes come to the same state. */
+  /** With no operations in progress, all nodes converge on the same state. */
   #expectAgreement(): void {
     const { events, invariants, nodes } = this.#world
     const isNewest = (): boolean => nodes.every((node) => node.replica?.view().featureLevel === NEWEST_LEVEL)
@@ -248,7 +254,7 @@ class Run {
     if (hashes.size > 1) this.#world.broken('equal state', `the final state hashes differ: ${[...hashes].join(', ')}`)
   }
 
-  /** With nothing under way, every watcher comes to have all changes. */
+  /** With no operations in progress, every watcher eventually receives all changes. */
   #expectNews(): void {
     const { events, watchers } = this.#world
     if (!this.#until(events.now + NEWS_MS, () => watchers.every(({ isUpToDate }) => isUpToDate)))

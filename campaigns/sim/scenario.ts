@@ -4,13 +4,13 @@ import { runRecovery } from './recovery/run.ts'
 import { run, type RunResult } from './run.ts'
 import type { TraceLine } from './trace.ts'
 
-/** One seed of either simulation: that of a single cluster, or that of recovery. */
+/** One seed of either simulation: single-cluster or recovery. */
 export interface Scenario {
   readonly plan: Pick<Plan, 'troubleMs'> & { readonly faults: readonly PlannedFault<never>[] }
   run(write?: (line: TraceLine) => void): Promise<RunResult>
 }
 
-/** What a seed stands for. */
+/** Derives the scenario from a seed. */
 export function scenarioOf(seed: number, options: PlanOptions): Scenario {
   if (options.recovery) {
     const plan = recoveryPlanOf(seed, options)
@@ -20,7 +20,7 @@ export function scenarioOf(seed: number, options: PlanOptions): Scenario {
   return { plan, run: (write) => run(plan, write) }
 }
 
-/** The options of a simulation without any flags. */
+/** The default options of a simulation. */
 export function defaultsOf({ recovery }: Pick<PlanOptions, 'recovery'>): PlanOptions {
   return recovery ? DEFAULT_RECOVERY : DEFAULT_PLAN
 }

@@ -23,11 +23,11 @@ import { serveCalls } from './engine/unary.ts'
 
 const ETCD_PATHS = ['Range', 'Put', 'DeleteRange', 'Txn'].map((name) => `/etcdserverpb.KV/${name}`)
 
-/** Sees what passes through the services of one node. */
+/** Observes the requests and responses that pass through one node's services. */
 export interface ServiceWatcher {
   attempted(request: Request): void
   finished(request: Request, error: ErrorDetail | undefined): void
-  /** A frame leaves for a client of the library. */
+  /** A frame is sent to a library client. */
   responds(frame: Uint8Array): void
 }
 
@@ -87,7 +87,7 @@ export function servicesOf(parts: ServiceParts): Services {
     cluster: () => replica.cluster,
   })
 
-  // Loading etcd's .proto files takes longer than some tests, so it waits for the first call.
+  // Loading etcd's .proto files takes longer than some tests do, so defer it until the first call.
   let etcd: EtcdServices | undefined
   const { identity } = loaded.directory
   const etcdHandler: UnaryHandler = (call) => {

@@ -3,21 +3,21 @@ import type { PlanOptions, PlannedFault } from './plan.ts'
 import { scenarioOf } from './scenario.ts'
 import type { Breach } from './stage.ts'
 
-/** A run that still breaks the same rule, with less going wrong. */
+/** A run that still violates the same rule, with fewer faults. */
 export interface Shrunk {
   readonly options: PlanOptions
   readonly breach: Breach
   readonly faults: readonly PlannedFault<never>[]
-  /** How many runs that took. */
+  /** The number of runs that shrinking took. */
   readonly runs: number
 }
 
 /**
- * Makes a failing run smaller: it ends right after the breach, and every fault (and every group of them) is left
- * out whose absence changes nothing. Undefined: the seed does not fail.
+ * Shrinks a failing run: ends it right after the violation, and removes every fault, or group of faults, that is not
+ * needed to reproduce it. Returns undefined if the seed does not fail.
  *
- * @param said is told how it goes
- * @param breachIn runs the seed with these options
+ * @param onProgress receives progress messages
+ * @param breachIn runs the seed with the given options
  */
 export async function shrink(
   seed: number,

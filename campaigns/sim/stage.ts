@@ -4,22 +4,22 @@ import type { Ending, Fault } from './faults/fault.ts'
 import type { PlannedFault } from './plan.ts'
 import { Trace, type TraceLine } from './trace.ts'
 
-/** A rule that was broken, and how. */
+/** A violated rule, with a description. */
 export interface Breach {
   readonly rule: string
   readonly what: string
   readonly at: number
 }
 
-/** What every kind of simulation has: virtual time, a trace, faults that begin and end, and the first broken rule. */
+/** The base of every simulation: virtual time, a trace, scheduled faults, and the first violation. */
 export class Stage {
   readonly events = new Events()
   readonly trace: Trace
   /** How often each kind of fault was applied. */
   readonly faults = new Map<string, number>()
-  /** True until nothing goes wrong any more. */
+  /** True until fault injection ends. */
   isTroubled = true
-  /** The first rule that was broken. */
+  /** The first violation. */
   breach: Breach | undefined
   readonly #endings = new Set<Ending>()
 
@@ -27,14 +27,14 @@ export class Stage {
     this.trace = new Trace(this.events, write)
   }
 
-  /** Only the first breach counts: what follows may follow from it. */
+  /** Records a violation. Only the first one counts, because later ones may be its consequences. */
   broken(rule: string, what: string): void {
     if (this.breach !== undefined) return
     this.trace.note('!', () => `${rule}: ${what}`)
     this.breach = { rule, what, at: this.events.now }
   }
 
-  /** @param targetOf chooses what a fault hits when its time has come; undefined skips the fault */
+  /** @param targetOf chooses a fault's target when it is due; returning undefined skips the fault */
   schedule<Target>(
     planned: readonly PlannedFault<Target>[],
     targetOf: (fault: Fault<Target>, dice: Dice) => Target | undefined,
@@ -54,7 +54,7 @@ export class Stage {
     }
   }
 
-  /** Ends the faults in progress, and cancels the others. */
+  /** Ends the active faults and cancels the remaining ones. */
   endFaults(): void {
     this.trace.note('!', () => 'all faults have ended')
     this.isTroubled = false
@@ -65,7 +65,7 @@ export class Stage {
     if (this.#endings.delete(ending)) ending()
   }
 
-  /** Runs events until `done`. Returns false if the time `end` or a breach came first. */
+  /** Runs events until `done` returns true. Returns false if the time `end` or a violation comes first. */
   until(end: number, done: () => boolean = () => false): boolean {
     try {
       while (this.breach === undefined && !done()) {
@@ -77,7 +77,7 @@ export class Stage {
     return this.breach === undefined
   }
 
-  /** Reports an exception that nothing should have thrown. */
+  /** Reports an unexpected exception. */
   threw(error: unknown): void {
     this.broken('nothing is thrown', error instanceof Error ? (error.stack ?? error.message) : 'not an Error')
   }

@@ -9,17 +9,17 @@ const META = String.fromCharCode(Prefix.Meta)
 const ROW = String.fromCharCode(Prefix.Row)
 const AFTER_ROWS = String.fromCharCode(Prefix.Row + 1)
 
-/** A change as a row on disk has it. */
+/** A change as stored in a row on disk. */
 export interface StoredChange {
   readonly key: string
   readonly revision: number
-  /** Undefined: the key was deleted. */
+  /** Undefined if the key was deleted. */
   readonly value: string | undefined
   readonly createRevision: number
   readonly version: number
 }
 
-/** Whether a batch deletes rows of a state, as only a checkpoint does after cleaning. */
+/** True if a batch deletes state rows, which only a checkpoint does after cleaning. */
 export function cleans(database: string, changes: readonly Change[]): boolean {
   return (
     database.startsWith('state-') &&
@@ -29,16 +29,16 @@ export function cleans(database: string, changes: readonly Change[]): boolean {
 }
 
 /**
- * Looks at the states on all disks each time that a checkpoint has cleaned them, or a snapshot has brought them: all that
- * can be read must be there, and no key that was deleted may be back. It believes no index, only the rows.
+ * Checks the state on disk whenever a checkpoint has cleaned it or a snapshot has replaced it. Everything readable
+ * must be present, and no deleted key may reappear. It relies only on the rows, not on any index.
  */
 export class StoredStates {
-  /** How often rows were deleted, changes moved, and so on. */
+  /** Counts of deleted rows, moved changes, and so on. */
   readonly counts = new Map<string, number>()
   readonly #ledger: Ledger
   readonly #broken: (rule: string, what: string) => void
   readonly #decoded = new WeakMap<Uint8Array, readonly StoredChange[]>()
-  /** For each state, the deletions that were the only trace of their keys. */
+  /** For each state, the deletions that were the only remaining record of their keys. */
   readonly #guards = new Map<string, ReadonlySet<string>>()
   /** For each state, the revision of its last checkpoint. */
   readonly #revisions = new Map<string, number>()
@@ -48,7 +48,7 @@ export class StoredStates {
     this.#broken = broken
   }
 
-  /** A batch is in a node's state on disk, which has these rows now. */
+  /** A batch was written to a node's state on disk, which now has these rows. */
   written(id: NodeId, database: string, changes: readonly Change[], rows: Rows): void {
     if (!database.startsWith('state-')) return
     const name = `${database} of ${id}`
@@ -77,7 +77,7 @@ export class StoredStates {
     return changes
   }
 
-  /** Rows with changes from before the last checkpoint have been moved. */
+  /** Counts moved changes: those written now that predate the last checkpoint. */
   #countMoved(state: string, changes: readonly Change[]): void {
     const last = this.#revisions.get(state) ?? 0
     for (const [key, value] of changes) {
@@ -104,7 +104,7 @@ export class StoredStates {
   }
 }
 
-/** The changes in a row of a state. */
+/** The changes in a state row. */
 export function* changesIn(row: Uint8Array): Iterable<StoredChange> {
   for (const change = new RowReader(row); change.next();) {
     const { revision, createRevision, version } = change
@@ -112,7 +112,7 @@ export function* changesIn(row: Uint8Array): Iterable<StoredChange> {
   }
 }
 
-/** Whether rows in the middle are missing. */
+/** True if there are gaps in the row numbers. */
 function hasGaps(rows: Rows): boolean {
   const numbers = rows.between(ROW, AFTER_ROWS).map((key) => keyNumber(Buffer.from(key, 'latin1')))
   return numbers.length > 0 && numbers.at(-1)! - numbers[0]! >= numbers.length

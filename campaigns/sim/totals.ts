@@ -1,6 +1,6 @@
 import type { RunResult } from './run.ts'
 
-/** What many runs came to together. */
+/** The combined results of many runs. */
 export class Totals {
   seeds = 0
   /** Histories that went through the linearizability checker. */
@@ -9,7 +9,7 @@ export class Totals {
   events = 0
   checks = 0
   simulatedMs = 0
-  /** Of all processes together. */
+  /** Summed over all processes. */
   realMs = 0
   leaders = 0
   /** Seeds in which a second leader was elected. */
@@ -23,10 +23,10 @@ export class Totals {
   readonly turns = new Map<string, number>()
   readonly fastWrites = new Map<string, number>()
   readonly requests = new Map<string, number>()
-  /** In how many seeds something became of the states on disk, such as `rows deleted`. */
+  /** The number of seeds in which each cleaning event occurred, such as `rows deleted`. */
   readonly cleaning = new Map<string, number>()
 
-  /** What the simulation of recovery has exercised. */
+  /** The cases that the recovery simulation exercised. */
   readonly recovery = new Map<string, number>()
 
   add(result: RunResult): void {
@@ -53,13 +53,13 @@ export class Totals {
     for (const what of Object.keys(result.cleaning)) addAll(this.cleaning, { [what]: 1 })
   }
 
-  /** A run that never came to an end: as bad as a rule that is broken. */
+  /** Records a run that never finished, which counts as a violation. */
   addLost(): void {
     this.seeds++
     this.violations++
   }
 
-  /** Operations, however they ended. */
+  /** The number of operations, regardless of outcome. */
   get operations(): number {
     return [...this.outcomes.values()].reduce((sum, count) => sum + count, 0)
   }

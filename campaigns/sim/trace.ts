@@ -7,18 +7,18 @@ import type { Events } from './engine/events.ts'
 import type { Recorded } from './workload/client.ts'
 import { describeAsked, describeMessage, describeOutcome, describeStep } from './words.ts'
 
-/** One thing that happened, for people. */
+/** A human-readable trace event. */
 export interface TraceLine {
   readonly at: number
   readonly who: string
-  /** Set for a message: who it goes to. */
+  /** The recipient, if the event is a message. */
   readonly to?: string
   readonly what: string
 }
 
 /**
- * A fingerprint of everything that happened: every message, disk write and answer, and when. Two runs of a seed
- * are the same if it is. It can also write everything down.
+ * A fingerprint of everything that happened: every message, disk write and response, with its time. Two runs of a
+ * seed are identical if their fingerprints are. It can also produce a readable trace.
  */
 export class Trace {
   readonly #events: Events
@@ -26,18 +26,18 @@ export class Trace {
   #bytes = 0
   #times = 0
 
-  /** @param write takes each line; undefined: nobody wants to read it, and no words are made. */
+  /** @param write receives each line; if undefined, no text is generated */
   constructor(events: Events, write: ((line: TraceLine) => void) | undefined) {
     this.#events = events
     this.#write = write
   }
 
-  /** The fingerprint so far, as hexadecimal. */
+  /** The fingerprint so far, in hexadecimal. */
   get hash(): string {
     return this.#bytes.toString(16).padStart(8, '0') + (this.#times >>> 0).toString(16).padStart(8, '0')
   }
 
-  /** Something in words. */
+  /** Adds a line to the readable trace, without affecting the fingerprint. */
   note(who: string, what: () => string): void {
     this.#write?.({ at: this.#events.now, who, what: what() })
   }
@@ -81,7 +81,7 @@ export class Trace {
     this.note(process, () => `${describeAsked(asked)} → ${describeOutcome(outcome)}`)
   }
 
-  /** FNV-1a: the texts are a few characters long, and there are two for each frame. */
+  /** Uses FNV-1a, because the strings are only a few characters long and there are two per frame. */
   #text(text: string): void {
     let hash = this.#bytes
     for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193)
@@ -90,7 +90,7 @@ export class Trace {
   }
 
   #mix(bytes: Uint8Array): void {
-    // Of no bytes Node's crc32 sometimes gives 0, and sometimes what it was given to begin with.
+    // For empty input, Node's crc32 sometimes returns 0 and sometimes the initial value.
     if (bytes.length > 0) this.#bytes = crc32(bytes, this.#bytes)
     this.#time()
   }

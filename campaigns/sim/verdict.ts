@@ -10,10 +10,10 @@ import {
 import type { Recorded } from './workload/client.ts'
 import { APART, type Answer, type Asked, type Seen } from './workload/operation.ts'
 
-/** How hard the checker tries. A history that it cannot decide counts as a violation. */
+/** The checker's step limit. A history that it cannot decide counts as a violation. */
 const MAX_STEPS = 2_000_000
 
-/** What is wrong with the history as its clients saw it, in words; undefined: it is linearizable. */
+/** Describes what is wrong with the history that the clients observed. Returns undefined if it is linearizable. */
 export function problemOf(history: readonly Recorded[]): string | undefined {
   const keys = new Set(history.flatMap(({ asked }) => (asked.type === 'put' ? [asked.key] : [])))
   const operations = history.flatMap((each) => operationsOf(each, [...keys]))
@@ -25,8 +25,8 @@ export function problemOf(history: readonly Recorded[]): string | undefined {
 }
 
 /**
- * Stale reads promise nothing of the kind, what was refused did not happen, and compactions and reads of older
- * revisions are the ledger's business.
+ * Skips stale reads, which need not be linearizable; refused requests, which had no effect; and compactions and
+ * historical reads, which the ledger checks.
  */
 function operationsOf(
   { process, asked, outcome, began, ended }: Recorded,
@@ -47,7 +47,7 @@ function operationsOf(
 
 type Part = [key: string, input: KvInput, output: KvOutput | undefined]
 
-/** @param keys all keys that were put one by one */
+/** @param keys all keys that were written by single puts */
 function partsOf(
   asked: Exclude<Asked, { type: 'compact' }>,
   answer: Answer | undefined,
@@ -81,7 +81,7 @@ function partsOf(
       return [[key, { op: 'cas', expected, value }, told(output)]]
     }
     case 'scan':
-      // Each entry that was found is like a read of its key.
+      // Treat each returned entry as a read of its key.
       return (answer?.keys ?? [])
         .map((key, i): Part => [key, { op: 'get' }, told({ entry: entryOf(answer!.entries![i]) })])
         .filter(([key]) => !key.startsWith(APART))

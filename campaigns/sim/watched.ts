@@ -28,7 +28,7 @@ export interface MachineWatcher {
   checkpointWritten(index: LogIndex): void
 }
 
-/** The state machine, with somebody who looks at every apply. */
+/** Wraps a state machine and reports every applied entry to a watcher. */
 export class WatchedMachine implements StateMachine {
   readonly #machine: StateMachine
   readonly #watcher: MachineWatcher
@@ -201,11 +201,11 @@ export class WatchedMachine implements StateMachine {
 export interface TransportWatcher {
   sent(message: Message): void
   received(message: Message): void
-  /** The features that this node's release knows. It makes no use of any others that a peer announces. */
+  /** The features that this node's release supports. It ignores any others that a peer announces. */
   readonly features: readonly string[]
 }
 
-/** The transport, with somebody who looks at every message. */
+/** Wraps a transport and reports every message to a watcher. */
 export class WatchedTransport implements Transport {
   readonly #transport: Transport
   readonly #watcher: TransportWatcher

@@ -4,7 +4,7 @@ import type { Message } from '../../src/raft/messages.ts'
 import { decodeCommand } from '../../src/wire/command.ts'
 import type { Asked, Outcome } from './workload/operation.ts'
 
-/** A message in the paper's words. `3/1` is the entry, or position, of index 3 and term 1. */
+/** Describes a message in the Raft paper's terms. `3/1` is the entry, or position, with index 3 and term 1. */
 export function describeMessage(message: Message): string {
   const { term } = message
   switch (message.type) {
@@ -41,7 +41,7 @@ export function describeMessage(message: Message): string {
   }
 }
 
-/** What a step was and what it wanted done, apart from messages. */
+/** Describes a step's inputs and outputs, except for outgoing messages. */
 export function* describeStep(inputs: readonly Input[], output: Output): Generator<string> {
   for (const input of inputs) {
     if (input.type === 'message') yield `← ${input.message.from} ${describeMessage(input.message)}`
@@ -107,7 +107,7 @@ function describeEntry(entry: LogEntry): string {
   }
 }
 
-/** An operation of a client. */
+/** Describes a client operation. */
 export function describeAsked(asked: Asked): string {
   switch (asked.type) {
     case 'put':
@@ -132,7 +132,7 @@ export function describeAsked(asked: Asked): string {
   }
 }
 
-/** How it ended. */
+/** Describes the outcome of a client operation. */
 export function describeOutcome(outcome: Outcome): string {
   if (outcome.type !== 'ok') return `${outcome.type}: ${outcome.code} ${outcome.message}`
   const { revision, succeeded, entries } = outcome.answer

@@ -1,4 +1,4 @@
-/** A process of its own that runs what it is sent, one after the other. */
+/** A worker process that runs the seeds it is sent, one at a time. */
 import type { RunRequest } from './jobs.ts'
 import { scenarioOf } from './scenario.ts'
 

@@ -23,7 +23,7 @@ import { APART, isFast } from './workload/operation.ts'
 import { UnaryClient } from './workload/unary-client.ts'
 import { SimulatedWatcher } from './workload/watcher.ts'
 
-/** A whole cluster with its clients, network and disks, and everybody who watches it. */
+/** A whole cluster with its clients, network, disks and checkers. */
 export class World extends Stage implements FaultTarget, NodeHost {
   readonly plan: Plan
   readonly network: Network
@@ -38,20 +38,20 @@ export class World extends Stage implements FaultTarget, NodeHost {
   readonly unaryClients: readonly UnaryClient[]
   readonly holders: readonly LeaseHolder[]
   readonly takers: readonly LockTaker[]
-  /** What the takers compete for. */
+  /** The locks that the takers compete for. */
   readonly locks: readonly WatchedLock[]
-  /** One in the process of each client. */
+  /** One per client process. */
   readonly watchers: readonly SimulatedWatcher[]
   readonly history: Recorded[] = []
-  /** How many of these were answered. */
+  /** The number of operations in the history that succeeded. */
   answers = 0
-  /** What became of the watches, and how often. */
+  /** Counts of watch events. */
   readonly watches = new Map<string, number>()
-  /** What became of those who wanted a lock, and how often. */
+  /** Counts of lock outcomes. */
   readonly turns = new Map<string, number>()
-  /** The ways that successful requests took, and how often. */
+  /** Counts of the paths that successful requests took. */
   readonly requests = new Map<string, number>()
-  /** The nodes that a fault keeps as learners for now. */
+  /** The nodes that a fault currently keeps as learners. */
   readonly readReplicas = new Set<NodeId>()
   readonly #awaitingWrite: ((key: string) => void)[] = []
 
@@ -98,7 +98,7 @@ export class World extends Stage implements FaultTarget, NodeHost {
     return dice.pick(this.ids)
   }
 
-  /** The leader of the newest term, if one is up. */
+  /** The leader with the highest term, if one is up. */
   get leader(): NodeId | undefined {
     let found: NodeId | undefined
     let newest = -1
@@ -110,13 +110,13 @@ export class World extends Stage implements FaultTarget, NodeHost {
     return found
   }
 
-  /** Faults hit the leader more often than chance would. */
+  /** Picks a node with a bias toward the leader. */
   leaderOrAny(dice: Dice): NodeId {
     const leader = this.leader
     return leader !== undefined && dice.chance(0.6) ? leader : this.anyNode(dice)
   }
 
-  /** A session that exists, or existed. */
+  /** A random current or past session. */
   anySession(dice: Dice): number | undefined {
     return this.ledger.sessions.length === 0 ? undefined : dice.pick(this.ledger.sessions)
   }
@@ -143,12 +143,14 @@ export class World extends Stage implements FaultTarget, NodeHost {
     this.requests.set(what, (this.requests.get(what) ?? 0) + 1)
   }
 
-  /** Resolves to a key of the next write that is acknowledged. A read of it right then is the most likely to miss it. */
+  /**
+   * Resolves to a key of the next acknowledged write. A read at that instant is the most likely to miss the write.
+   */
   nextWrittenKey(): Promise<string> {
     return new Promise((resolve) => this.#awaitingWrite.push(resolve))
   }
 
-  /** An operation has ended. `before`: where the ledger stood when it began. */
+  /** Records a finished operation. `before` is the ledger's position when it started. */
   ended(recorded: Recorded, before: LedgerPosition): void {
     const { asked, outcome } = recorded
     this.history.push(recorded)
@@ -163,7 +165,7 @@ export class World extends Stage implements FaultTarget, NodeHost {
   }
 }
 
-/** A pre-vote binds nobody. */
+/** A pre-vote is not binding. */
 function isPromise({ type }: Message): boolean {
   return type !== 'preVote' && type !== 'preVoteReply'
 }

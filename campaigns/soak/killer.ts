@@ -1,7 +1,7 @@
 import type { TestCluster, TestNode } from '../../test/support/cluster.ts'
 import type { Dice } from '../sim/engine/dice.ts'
 
-/** What a round of kills is, how likely, and how many kills it makes. */
+/** The kinds of kill round, with their relative probabilities. */
 const ROUNDS = Object.freeze([
   { name: 'one', weight: 10 },
   { name: 'starting', weight: 6 },
@@ -12,17 +12,17 @@ const ROUNDS = Object.freeze([
 
 export type RoundName = (typeof ROUNDS)[number]['name']
 
-/** kill -9 of the nodes of a cluster, at moments that a seed decides about. It notices nodes that end by themselves. */
+/** Kills a cluster's nodes with SIGKILL at times determined by a seed, and detects unexpected exits. */
 export class Killer {
   readonly #cluster: TestCluster
   readonly #dice: Dice
   /** Kills by kind of round. */
   readonly kills: Record<RoundName, number> = { one: 0, starting: 0, two: 0, all: 0, rolling: 0 }
-  /** Nodes that ended though nobody killed them, in words. */
+  /** Descriptions of nodes that exited without being killed. */
   readonly deaths: string[] = []
-  /** These are not killed. */
+  /** Nodes that are never killed. */
   spared: ReadonlySet<TestNode> = new Set()
-  /** True to kill one node at a time, when all serve: then a majority always lives. */
+  /** Kill one node at a time, and only when all are serving, so that a majority is always up. */
   singly = false
 
   constructor(cluster: TestCluster, dice: Dice) {
@@ -34,7 +34,7 @@ export class Killer {
     return Object.values(this.kills).reduce((sum, count) => sum + count, 0)
   }
 
-  /** Starts a node, and from then on expects that only a kill ends it. */
+  /** Starts a node, which from then on must exit only when killed. */
   start(node: TestNode): void {
     if (node.running) return
     node.start()
@@ -44,7 +44,10 @@ export class Killer {
     })
   }
 
-  /** One round of kills and restarts. Resolves when all nodes were started again, not when they are up. */
+  /**
+   * Runs one round of kills and restarts. Resolves once all nodes are restarted, without waiting until they are
+   * ready.
+   */
   async round(): Promise<void> {
     const { name } = this.singly ? ROUNDS[0] : this.#dice.weighted(ROUNDS, ({ weight }) => weight)
     if (this.singly) await this.#allServe()
@@ -55,7 +58,7 @@ export class Killer {
         await this.#killAndRestart(name, first)
         break
       case 'starting':
-        // Again and again, at any moment of its start.
+        // Kill it repeatedly, at random points during startup.
         for (let again = 1 + this.#dice.below(3); again >= 0; again--) {
           await this.#killAndRestart(name, first)
           await this.#pass(900)
@@ -91,7 +94,7 @@ export class Killer {
     this.start(node)
   }
 
-  /** Lets time pass: mostly little, at most so much. */
+  /** Sleeps for a random time, usually short and at most `maxMs`. */
   async #pass(mostMs: number): Promise<void> {
     await new Promise((resolve) => setTimeout(resolve, mostMs * this.#dice.unit() ** 2))
   }

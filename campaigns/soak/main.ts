@@ -26,13 +26,13 @@ interface Flags {
 
 const PROGRESS_MS = 5000
 
-/** After each round of kills the cluster has to acknowledge so many writes, within this time. */
+/** After each round of kills, the cluster must acknowledge this many writes within the timeout. */
 const WRITES_BETWEEN = 10
 const PATIENCE_MS = 60_000
 
 /**
- * Checkpoints every few hundred milliseconds, of many small pieces, small tails and a short history: so that kills hit
- * whatever happens now and then only.
+ * Frequent checkpoints in many small batches, short log tails and a short history, so that kills hit otherwise rare
+ * operations.
  */
 const NODE_FLAGS = {
   '--checkpoint-interval-ms': '300',
@@ -159,7 +159,7 @@ async function soak({
   process.exitCode = problems.length === 0 ? 0 : 1
 }
 
-/** Whether a count grows by so much in time. */
+/** Whether a count increases by `by` before the timeout. */
 async function grows(count: () => number, by: number): Promise<boolean> {
   const wanted = count() + by
   return until('more', () => count() >= wanted, { patienceMs: PATIENCE_MS }).catch(() => false)

@@ -2,7 +2,7 @@ import type { NodeState, Span, Timeline } from './timeline.ts'
 
 const [WIDTH, LEFT, RIGHT, TOP, CHART, ROW] = [760, 60, 20, 40, 110, 20]
 
-/** Writes are counted over this time, in milliseconds. */
+/** The width of the buckets in which writes are counted. */
 const BAR_MS = 500
 
 const COLOURS: Readonly<Record<NodeState, string>> = Object.freeze({
@@ -12,7 +12,7 @@ const COLOURS: Readonly<Record<NodeState, string>> = Object.freeze({
   down: '#c0392b',
 })
 
-/** A picture of a timeline: the acknowledged writes, and below them a row for each node. */
+/** Renders a timeline as a chart: acknowledged writes on top, and one row per node below. */
 export function plot(title: string, { spans, writes }: Pick<Timeline, 'spans' | 'writes'>): string {
   const endMs = writes.at(-1)?.atMs ?? 1
   const x = (ms: number): number => LEFT + (ms / endMs) * (WIDTH - LEFT - RIGHT)
@@ -61,7 +61,7 @@ function bars(writes: Timeline['writes'], x: (ms: number) => number): string[] {
 }
 
 function bar({ state, fromMs, toMs }: Span, top: number, x: (ms: number) => number): string {
-  // A node that was dead for a moment only must be seen, too.
+  // Even a brief outage must be visible.
   return rect(
     x(fromMs),
     top + 2,

@@ -11,18 +11,18 @@ import {
 import { BalsaError, type BalsaClient, type Entry } from '../../src/index.ts'
 import type { Dice } from '../sim/engine/dice.ts'
 
-/** How hard the checker tries. A history that it cannot decide counts as a violation. */
+/** The checker's search budget. An undecided history counts as a violation. */
 const MAX_STEPS = 20_000_000
 
-/** After so many operations a key is left alone: a checker's work grows faster than a key's history. */
+/** A key is retired after this many operations, because checking time grows faster than its history. */
 const OPERATIONS_PER_KEY = 150
 
-/** Keys that are worked on at a time: few, so that clients get in each other's way. */
+/** The number of active keys, few enough to cause contention. */
 const KEYS_AT_A_TIME = 4
 
 /**
- * Clients that put, delete, compare, swap and read a few keys at once, and write down what they saw. At the
- * end the history must be linearizable: an old value read after a new one, or a write that came back, is not.
+ * Clients that concurrently put, delete, compare-and-swap and read a few keys, and record the results. The final
+ * history must be linearizable, which rules out stale reads and resurrected writes.
  */
 export class RegisterClients {
   readonly #dice: Dice
@@ -30,7 +30,7 @@ export class RegisterClients {
   readonly #callers: Promise<void>[]
   #stopping = false
   #asked = 0
-  /** Operations that failed for certain, and those of which nobody knows. */
+  /** Operations that definitely failed, and those with an unknown outcome. */
   readonly failures = { definite: 0, unknown: 0 }
 
   constructor(clients: readonly BalsaClient[], options: { dice: Dice; inFlight: number; pauseMs: number }) {
@@ -44,13 +44,13 @@ export class RegisterClients {
     return this.#history.length
   }
 
-  /** Lets what is under way end. */
+  /** Stops after the operations in flight have finished. */
   async stop(): Promise<void> {
     this.#stopping = true
     await Promise.all(this.#callers)
   }
 
-  /** What is wrong with the history, in words; undefined: it is linearizable. */
+  /** Describes what is wrong with the history; undefined if it is linearizable. */
   problem(): string | undefined {
     const result = check(this.#history, kvModel, { maxSteps: MAX_STEPS })
     if (result.verdict === 'linearizable') return undefined

@@ -5,10 +5,10 @@ import type { Killer } from './killer.ts'
 /** How many nodes join and leave in a round. */
 const AT_A_TIME = 2
 
-/** A change that the leader refuses for now is asked for again after this time, in milliseconds. */
+/** The delay before retrying a change that the leader refused temporarily. */
 const RETRY_MS = 100
 
-/** Replaces the nodes of a cluster while it serves: it grows by new ones, and then the oldest leave. */
+/** Replaces a live cluster's nodes: new ones join, and then the oldest leave. */
 export class Replacing {
   readonly #cluster: TestCluster
   readonly #client: BalsaClient
@@ -24,14 +24,14 @@ export class Replacing {
     return this.#joined
   }
 
-  /** One round. The others are killed while new nodes join, and may still be starting when the oldest leave. */
+  /** Runs one round. Other nodes are killed while new ones join, and may still be starting when the oldest leave. */
   async round(killer: Killer): Promise<void> {
     const oldest = this.#cluster.nodes.slice(0, AT_A_TIME)
     const joining: TestNode[] = []
     for (let i = 0; i < AT_A_TIME; i++) {
       const host = this.#cluster.nodes.at(-1)!
       joining.push(await this.#cluster.join(`m${++this.#joined}`, host))
-      // Its flags name a node that has to run while it is new.
+      // A joining node's flags name a member that must stay up until it has joined.
       killer.spared = new Set([host, ...joining])
       await Promise.all([killer.round(), this.#change({ action: 'voter', id: joining.at(-1)!.id })])
     }
@@ -42,7 +42,7 @@ export class Replacing {
     }
   }
 
-  /** Asks until the leader agrees: it refuses what would endanger the cluster while nodes are down. */
+  /** Retries until the leader accepts. It refuses unsafe changes while nodes are down. */
   async #change(change: MemberChange): Promise<void> {
     for (;;) {
       try {

@@ -2,10 +2,10 @@ import type { BalsaClient } from '../../src/index.ts'
 import { percentileOf } from '../../bench/statistics.ts'
 import { TestCluster } from '../../test/support/cluster.ts'
 
-/** Each loop rests this long between two operations, in milliseconds, so that the machine is not the limit. */
+/** The pause between operations in each loop, so that the machine is not the bottleneck. */
 const REST_MS = 5
 
-/** Clients that write and read without a pause for whatever happens, and how long each operation took. */
+/** Clients that write and read continuously, and record each operation's latency. */
 class Load {
   readonly latencies: number[] = []
   readonly failures: string[] = []
@@ -46,13 +46,13 @@ class Load {
   }
 }
 
-/** What clients noticed of rolling restarts. */
+/** What clients observed during rolling restarts. */
 export interface RollingResult {
   readonly restarts: number
   readonly operations: number
-  /** What went wrong, in words. */
+  /** Descriptions of what went wrong. */
   readonly problems: readonly string[]
-  /** Latencies and the longest stop of a node, in milliseconds. */
+  /** Latencies and the longest node shutdown, in milliseconds. */
   readonly p50: number
   readonly p99: number
   readonly longest: number
@@ -60,11 +60,10 @@ export interface RollingResult {
 }
 
 /**
- * Restarts every node of a cluster, one after the other and `rounds` times, as an upgrade does: SIGTERM, start, wait until
- * it has caught up. Under load, no operation of the client library may fail, and 99 % must take less than an election
- * time-out.
+ * Restarts each node in turn, `rounds` times, as an upgrade does: SIGTERM, start, and wait until it has caught up.
+ * Under load, no client library operation may fail, and 99% must take less than an election timeout.
  *
- * @param move starts each node on another address than before
+ * @param move restart each node on a different address
  */
 export async function restartAll(rounds: number, nodes: number, move: boolean): Promise<RollingResult> {
   await using cluster = await TestCluster.start({ nodes, heartbeatMs: 100, electionMs: 1000 })

@@ -1,12 +1,12 @@
 import type { BalsaClient } from '../../src/index.ts'
 
-/** The interval between two looks at the cluster, in milliseconds. */
+/** How often the cluster is polled. */
 const LOOK_MS = 100
 
-/** A node, as a timeline shows it. `down`: it was killed, and is not connected to the leader again yet. */
+/** A node's state in a timeline. `down` means that it was killed and has not reconnected to the leader yet. */
 export type NodeState = 'leader' | 'voter' | 'learner' | 'down'
 
-/** A time during which a node was in one state, in milliseconds since the start. */
+/** A period in which a node was in one state, in milliseconds since the start. */
 export interface Span {
   readonly id: string
   readonly state: NodeState
@@ -15,14 +15,14 @@ export interface Span {
 }
 
 export interface Watched {
-  /** The nodes that there are, and whether their processes run. */
+  /** The current nodes, and whether their processes are running. */
   readonly nodes: () => readonly { readonly id: string; readonly running: boolean }[]
   /** The number of writes that have been acknowledged so far. */
   readonly acknowledged: () => number
   readonly client: Pick<BalsaClient, 'members'>
 }
 
-/** Notes who was a member, who was dead, and how many writes were acknowledged meanwhile. */
+/** Records membership, outages and acknowledged writes over time. */
 export class Timeline {
   readonly #watched: Watched
   readonly #began = performance.now()
@@ -33,7 +33,7 @@ export class Timeline {
   readonly #down = new Set<string>()
   #isAsking = false
   readonly spans: Span[] = []
-  /** The acknowledged writes at each look. */
+  /** The number of acknowledged writes at each poll. */
   readonly writes: { readonly atMs: number; readonly total: number }[] = []
 
   constructor(watched: Watched) {
@@ -76,7 +76,7 @@ export class Timeline {
     for (const id of this.#open.keys()) if (!there.has(id)) this.#open.delete(id)
   }
 
-  /** Without a leader there is no answer, and all keep their roles. */
+  /** Without a leader the request fails, and all nodes keep their roles. */
   async #askRoles(): Promise<void> {
     if (this.#isAsking) return
     this.#isAsking = true
@@ -87,7 +87,7 @@ export class Timeline {
       )
       for (const { id, connected } of members) if (connected) this.#down.delete(id)
     } catch {
-      // asked again at the next look
+      // Retried at the next poll.
     }
     this.#isAsking = false
   }

@@ -4,15 +4,15 @@ import { tell, type Anomaly, type Transaction } from './history.ts'
 import { listsOf } from './lists.ts'
 import { valueAnomalies } from './values.ts'
 
-/** More anomalies than this are only counted. */
+/** Further anomalies are only counted. */
 const MOST_TOLD = 5
 
 /**
- * Checks whether transactions on lists are strictly serializable: whether each can have happened at one moment between
- * its call and its return. Returns the reasons why not.
+ * Checks that list transactions are strictly serializable, meaning that each could have taken effect atomically
+ * between its call and its return. Returns the anomalies.
  *
- * The method is that of Elle (Kingsbury and Alvaro, VLDB 2020). A list shows in which order its values were appended. So
- * the reads tell which transaction comes before which, and a cycle proves that there is no order of all of them.
+ * This is Elle's method (Kingsbury and Alvaro, VLDB 2020). A list shows the order in which its values were appended,
+ * so reads reveal which transaction precedes which, and a cycle proves that no total order exists.
  */
 export function anomaliesOf(history: readonly Transaction[]): readonly Anomaly[] {
   const lists = listsOf(history)
@@ -20,7 +20,7 @@ export function anomaliesOf(history: readonly Transaction[]): readonly Anomaly[]
   return [...ofValues, ...cycleAnomalies(history, dependenciesOf(history, lists))]
 }
 
-/** Explains anomalies in words, with the transactions that they name. */
+/** Describes anomalies and the transactions involved. */
 export function explain(history: readonly Transaction[], anomalies: readonly Anomaly[]): string {
   const told = anomalies.slice(0, MOST_TOLD).map(({ name, explanation, transactions }) => {
     const each = [...new Set(transactions)].map((place) => `\n  T${place}: ${tell(history[place]!)}`)

@@ -2,12 +2,12 @@ import type { Dependency } from './dependencies.ts'
 import { components, shortestPath, type Graph } from './graph.ts'
 import type { Anomaly, Transaction } from './history.ts'
 
-/** The worst anomalies come first: each line allows more dependencies in a cycle than the one before. */
+/** Most severe anomalies first: each level allows more kinds of dependency in a cycle than the previous one. */
 const LEVELS: readonly (readonly Dependency['kind'][])[] = [['ww'], ['ww', 'wr'], ['ww', 'wr', 'rw']]
 
 /**
- * Finds transactions that would each have to come before the next and the last before the first: one shortest cycle for
- * each group of transactions that depend on one another, for the worst kind of cycle that there is.
+ * Finds dependency cycles of the most severe kind present: one shortest cycle per group of mutually dependent
+ * transactions.
  */
 export function cycleAnomalies(
   history: readonly Transaction[],
@@ -38,16 +38,16 @@ function nameOf(cycle: readonly Dependency[]): string {
 }
 
 /**
- * Finds a transaction that comes before one that was answered before it began. The dependencies must have no cycle.
+ * Finds a transaction ordered before one that returned before it started. The dependencies must be acyclic.
  *
- * This needs no edges for the real time. If a cycle had several, it would have a shortcut with only one: of two pairs in
- * which one ended before the other began, the first that ended did so before both of those began.
+ * This needs no real-time edges. A cycle with several would have a shortcut with only one: given two pairs in which
+ * one transaction ended before the other started, the earliest to end did so before both later ones started.
  */
 function realTimeAnomalies(history: readonly Transaction[], graph: Graph<Dependency>): readonly Anomaly[] {
-  /** For each transaction, the earliest return of those that come after it. */
+  /** For each transaction, the earliest return among its successors. */
   const earliest: number[] = []
   const late: number[] = []
-  // Without a cycle, each component is one transaction. Those to which it leads have been there before.
+  // Without cycles, each component is one transaction, and its successors have already been visited.
   for (const node of components(graph).flat()) {
     earliest[node] = Infinity
     for (const { to } of graph[node]!)

@@ -9,14 +9,14 @@ import type { List } from './lists.ts'
 export interface Dependency extends Edge {
   readonly kind: 'ww' | 'wr' | 'rw'
   readonly key: number
-  /** The value that the later one appended, or read last. */
+  /** The value that the later transaction appended, or read last. */
   readonly value: number
 }
 
-/** The writer of a value that nobody appended. No transaction has this place. */
+/** The writer of a value that was never appended. No transaction has this index. */
 const NOBODY = -1
 
-/** The dependencies of a history: from each transaction, the edges to later ones. */
+/** A history's dependencies: the edges from each transaction to later ones. */
 export function dependenciesOf(
   history: readonly Transaction[],
   lists: readonly List[],
@@ -32,7 +32,7 @@ export function dependenciesOf(
   return graph
 }
 
-/** Transactions that succeeded, and those of unknown outcome of which something was read. */
+/** Transactions that succeeded, and those with an unknown outcome whose writes were read. */
 function happenedIn(history: readonly Transaction[], lists: readonly List[]): ReadonlySet<number> {
   const happened = new Set<number>()
   history.forEach(({ outcome }, place) => {
@@ -50,7 +50,7 @@ function happenedIn(history: readonly Transaction[], lists: readonly List[]): Re
 function* dependenciesOn({ key, appends, reads, order }: List): Iterable<Dependency> {
   const writerOf = (value: number): number => appends.get(value)?.by ?? NOBODY
   const read = new Set(order)
-  // What nobody has read came after everything that was read. Nobody knows in which order.
+  // Unread values came after all values that were read, in an unknown order.
   const unread = [...appends.keys()].filter((value) => !read.has(value))
   const valuesAfter = (length: number): readonly number[] =>
     length < order.length ? order.slice(length, length + 1) : unread
@@ -60,7 +60,7 @@ function* dependenciesOn({ key, appends, reads, order }: List): Iterable<Depende
   }
   for (const { by, list } of reads) {
     const last = list.at(-1)
-    // A read in another order is an anomaly of its own.
+    // A read in a different order is a separate anomaly.
     if (last !== order[list.length - 1]) continue
     if (last !== undefined) yield { kind: 'wr', from: writerOf(last), to: by, key, value: last }
     for (const next of valuesAfter(list.length))

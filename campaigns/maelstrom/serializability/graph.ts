@@ -13,9 +13,9 @@ export interface Edge {
  */
 export function components(graph: Graph): readonly (readonly number[])[] {
   const found: number[][] = []
-  /** The moment at which a node was reached; Infinity once its component is known. */
+  /** Each node's discovery time; Infinity once its component is known. */
   const reached: number[] = []
-  /** The earliest moment that can be reached from a node, as far as is known. */
+  /** The earliest known discovery time reachable from each node (its lowlink). */
   const earliest: number[] = []
   const open: number[] = []
   const path: { readonly node: number; next: number }[] = []
@@ -50,7 +50,7 @@ export function components(graph: Graph): readonly (readonly number[])[] {
   return found
 }
 
-/** Returns the shortest path of at least one edge from one of the nodes to an end for it. */
+/** Returns the shortest nonempty path from one of the nodes to a matching end. */
 export function shortestPath<E extends Edge>(
   graph: Graph<E>,
   starts: Iterable<number>,
@@ -65,14 +65,14 @@ export function shortestPath<E extends Edge>(
   return shortest
 }
 
-/** Searches breadth first, up to a distance. */
+/** Searches breadth-first, up to a maximum distance. */
 function pathFrom<E extends Edge>(
   graph: Graph<E>,
   start: number,
   isEnd: (node: number) => boolean,
   most: number,
 ): readonly E[] | undefined {
-  /** The edge by which each node was reached first. */
+  /** The edge by which each node was first reached. */
   const arrivals = new Map<number, E>()
   let nodes = [start]
   for (let distance = 1; distance <= most && nodes.length > 0; distance++) {

@@ -1,6 +1,6 @@
 import type { Transaction } from './history.ts'
 
-/** A read of a list. Transactions are named by their places in the history. */
+/** A read of a list. Transactions are identified by their index in the history. */
 export interface Read {
   readonly by: number
   readonly list: readonly number[]
@@ -21,11 +21,14 @@ export interface List {
   /** By value. */
   readonly appends: Map<number, Append>
   readonly reads: Read[]
-  /** The longest read. Values are only appended, so it shows their order, and every other read is its beginning. */
+  /**
+   * The longest read. Lists are append-only, so it gives the order of the values, and every other read is a prefix of
+   * it.
+   */
   order: readonly number[]
 }
 
-/** Sorts what happened by keys. */
+/** Groups the history by key. */
 export function listsOf(history: readonly Transaction[]): readonly List[] {
   const lists = new Map<number, List>()
   history.forEach(({ operations, outcome }, by) => {

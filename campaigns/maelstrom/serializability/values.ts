@@ -1,7 +1,7 @@
 import { tellList, type Anomaly, type Transaction } from './history.ts'
 import type { List, Read } from './lists.ts'
 
-/** Finds what is wrong with the values of one list, whatever happened to other lists. */
+/** Finds anomalies within one list, independent of other lists. */
 export function* valueAnomalies(history: readonly Transaction[], list: List): Iterable<Anomaly> {
   const longest = list.reads.find((read) => read.list.length === list.order.length)
   if (longest === undefined) return
@@ -10,7 +10,7 @@ export function* valueAnomalies(history: readonly Transaction[], list: List): It
   yield* lostValues(history, list)
 }
 
-/** Finds values of the longest read that should not be there, or not at their places. */
+/** Finds values in the longest read that are unexpected or out of place. */
 function* strangeValues(
   history: readonly Transaction[],
   { key, appends, order }: List,
@@ -43,7 +43,7 @@ function* strangeValues(
   }
 }
 
-/** Finds reads that do not fit the longest one, or what the reader or others appended. */
+/** Finds reads that are inconsistent with the longest read or with the appends. */
 function* wrongReads({ key, reads, appends, order }: List, longest: number): Iterable<Anomaly> {
   const writers = order.map((value) => appends.get(value)?.by)
   for (const { by, list, own } of reads) {
@@ -71,7 +71,7 @@ function* wrongReads({ key, reads, appends, order }: List, longest: number): Ite
   }
 }
 
-/** Finds values that were certainly appended before a read, and that no read has. */
+/** Finds values that were definitely appended before a read but appear in no read. */
 function* lostValues(
   history: readonly Transaction[],
   { key, appends, reads, order }: List,

@@ -1,6 +1,6 @@
 import { model, simulation, tests, type Mutant } from '../mutant.ts'
 
-/** Mistakes about what is on disk: too early, in the wrong order, half, or not at all. */
+/** Durability bugs: writes that are acknowledged too early, misordered, partial or missing. */
 export const DURABILITY: readonly Mutant[] = [
   {
     name: 'append-acknowledged-before-fsync',

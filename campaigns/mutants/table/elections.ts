@@ -1,6 +1,6 @@
 import { model, tests, type Mutant } from '../mutant.ts'
 
-/** Mistakes in elections: votes, terms, timers, majorities. */
+/** Election bugs: votes, terms, timers and majorities. */
 export const ELECTIONS: readonly Mutant[] = [
   {
     name: 'votes-counted-per-message',

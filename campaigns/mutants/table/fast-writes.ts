@@ -1,6 +1,6 @@
 import { simulation, tests, type Mutant } from '../mutant.ts'
 
-/** Mistakes in fast writes, which are done before they have their place in the log. */
+/** Bugs in fast writes, which complete before they have a position in the log. */
 export const FAST_WRITES: readonly Mutant[] = [
   {
     name: 'fast-quorum-too-small',

@@ -3,7 +3,7 @@ import { simulation, tests, type Mutant } from '../mutant.ts'
 const HISTORY = tests('kv/past', 'kv/past-model.slow')
 const CLEANING = tests('kv/rows/cleaning')
 
-/** Mistakes in reads of older revisions, in the compaction of history and in the cleaning of rows. */
+/** Bugs in historical reads, history compaction and row cleaning. */
 export const COMPACTION: readonly Mutant[] = [
   {
     name: 'row-cleaned-with-changes-after-the-compaction',

@@ -1,6 +1,6 @@
 import { leasingModel, simulation, tests, type Mutant } from '../mutant.ts'
 
-/** Mistakes in reads under the leader's lease (§6.4.1). */
+/** Bugs in reads under the leader's lease (§6.4.1). */
 export const LEASE_READS: readonly Mutant[] = [
   {
     name: 'lease-outlives-a-transfer',

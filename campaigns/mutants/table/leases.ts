@@ -2,7 +2,7 @@ import { leaseSimulation, tests, type Mutant } from '../mutant.ts'
 
 const STATE = tests('kv/leases')
 
-/** Mistakes in leases. Each ends one early, or leaves a key behind. */
+/** Lease bugs. Each expires a lease early or leaves a key behind. */
 export const LEASES: readonly Mutant[] = [
   {
     name: 'long-lease-renewed-without-the-log',

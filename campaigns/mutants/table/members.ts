@@ -1,6 +1,6 @@
 import { changingModel, tests, type Mutant } from '../mutant.ts'
 
-/** Mistakes about the members of the cluster (§4). */
+/** Membership bugs (§4). */
 export const MEMBERS: readonly Mutant[] = [
   {
     name: 'members-changed-before-a-commit',

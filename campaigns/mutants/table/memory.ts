@@ -1,6 +1,6 @@
 import { tests, type Mutant } from '../mutant.ts'
 
-/** Mistakes in the memory of new rows and of the cache: bytes that are somebody else's by the time that they are used. */
+/** Bugs in the memory for new rows and the cache: bytes that are used after being reassigned. */
 export const MEMORY: readonly Mutant[] = [
   {
     name: 'block-given-up-that-a-checkpoint-needs',

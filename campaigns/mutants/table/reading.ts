@@ -1,6 +1,6 @@
 import { type Mutant, simulation, tests } from '../mutant.ts'
 
-/** Mistakes in reads at followers and learners (§6.4), and in forwarded writes. */
+/** Bugs in follower and learner reads (§6.4), and in forwarded writes. */
 export const READING: readonly Mutant[] = [
   {
     name: 'replica-read-one-entry-early',

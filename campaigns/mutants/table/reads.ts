@@ -1,6 +1,6 @@
 import { model, tests, type Mutant } from '../mutant.ts'
 
-/** Mistakes in linearizable reads (§6.4). */
+/** Bugs in linearizable reads (§6.4). */
 export const READS: readonly Mutant[] = [
   {
     name: 'read-before-term-commits',

@@ -1,6 +1,6 @@
 import { recovery, type Mutant } from '../mutant.ts'
 
-/** Mistakes in archives, standbys and restores. Each loses data or repeats an id while the cluster reports health. */
+/** Bugs in archives, standbys and restores. Each loses data or reuses an id while the cluster appears healthy. */
 export const RECOVERY: readonly Mutant[] = [
   {
     name: 'disaster-source-known-by-name',

@@ -8,7 +8,7 @@ const TRUNCATES_ALWAYS = {
   replace: `    if (entries.length > 0) this.#state.replaceAfter(predecessor(message, 0), entries)\n`,
 }
 
-/** Mistakes in replication and commit. */
+/** Replication and commit bugs. */
 export const REPLICATION: readonly Mutant[] = [
   {
     name: 'old-term-committed-by-counting',

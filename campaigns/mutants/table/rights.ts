@@ -1,6 +1,6 @@
 import { tests, type Mutant } from '../mutant.ts'
 
-/** Mistakes in the rights of users. */
+/** Access control bugs. */
 export const RIGHTS: readonly Mutant[] = [
   {
     name: 'other-way-unchecked',

@@ -1,6 +1,6 @@
 import { tests, type Mutant } from '../mutant.ts'
 
-/** Mistakes between the core and the user: driver, services, client library. */
+/** Bugs between the core and the user: driver, services and client library. */
 export const SERVING: readonly Mutant[] = [
   {
     name: 'proposal-sent-again-on-regained-leadership',

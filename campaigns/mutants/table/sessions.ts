@@ -1,6 +1,6 @@
 import { simulation, tests, type Mutant } from '../mutant.ts'
 
-/** Mistakes in the state machine: exactly-once (§6.3), checkpoints, determinism. */
+/** State machine bugs: exactly-once semantics (§6.3), checkpoints and determinism. */
 export const SESSIONS: readonly Mutant[] = [
   {
     name: 'nondeterministic-apply',

@@ -1,6 +1,6 @@
 import { tests, type Mutant } from '../mutant.ts'
 
-/** Mistakes about cutting the log and bringing the state (§5). */
+/** Bugs in log trimming and snapshot transfer (§5). */
 export const SNAPSHOTS: readonly Mutant[] = [
   {
     name: 'snapshot-moves-commit-index-back',

@@ -3,7 +3,7 @@ import { tests, type Mutant } from '../mutant.ts'
 const MODEL = tests('kv/transaction-model')
 const ANSWERS = tests('kv/transactions')
 
-/** Mistakes in transactions and in reads of ranges. */
+/** Bugs in transactions and range reads. */
 export const TRANSACTIONS: readonly Mutant[] = [
   {
     name: 'revision-of-nothing',

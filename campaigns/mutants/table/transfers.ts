@@ -1,6 +1,6 @@
 import { model, tests, type Mutant } from '../mutant.ts'
 
-/** Mistakes in transfers of leadership (§3.10). */
+/** Leadership transfer bugs (§3.10). */
 export const TRANSFERS: readonly Mutant[] = [
   {
     name: 'proposals-during-a-transfer',

@@ -1,9 +1,9 @@
-/** Where clients reach a node. */
+/** The address at which clients reach a node. */
 export function clientAddress(id: string): string {
   return `${id}:7001`
 }
 
-/** Where other nodes reach it. */
+/** The address at which other nodes reach a node. */
 export function peerAddress(id: string): string {
   return `${id}:8001`
 }

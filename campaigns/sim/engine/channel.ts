@@ -7,7 +7,7 @@ const CLOSED: StreamStatus = Object.freeze({ code: status.UNAVAILABLE, details: 
 
 /** A channel to a peer over the simulated network. */
 export function simulatedChannel(dial: Dial, address: string): PeerChannel {
-  /** The streams and calls in progress, each with what reports its failure. */
+  /** Active streams and calls, each with a callback that reports its failure. */
   const open = new Map<Pick<MessageStream, 'abort'>, () => void>()
   return {
     address,

@@ -4,19 +4,19 @@ import { connectMethod, watchMethod } from '../../../src/wire/services.ts'
 import type { Link, Network } from './network.ts'
 import type { Process } from './process.ts'
 
-/** Something on its way: a frame, or word that the connection begins or ends. */
+/** Something in transit: a frame, or a notification that the connection is opening or closing. */
 interface Arrival {
   readonly isFrame: boolean
   run(): void
 }
 
-/** The tag of a Hello, first of all in its frame. */
+/** The tag of a Hello message, which is the first byte of its frame. */
 const HELLO = 0x0a
 
-/** A watcher that has so many bytes unread is slow: so few that a pause or a bad link does it. */
+/** A watcher with more unread bytes than this is slow. It is low enough for a pause or a bad link to trigger it. */
 const SLOW_BYTES = 500
 
-/** A connection between two hosts, from the dialling on. */
+/** A connection between two hosts, from the moment it is dialed. */
 export class Connection {
   readonly near: End
   readonly farHost: string
@@ -25,7 +25,7 @@ export class Connection {
   readonly #patienceMs: number
   far: End | undefined
   isOver = false
-  /** True if it was never established, so that nothing sent on it has arrived. */
+  /** True if it was never established, so nothing sent on it was delivered. */
   isRefused = false
   #starving = false
 
@@ -58,7 +58,7 @@ export class Connection {
     return end === this.near ? this.far : this.near
   }
 
-  /** Nothing passes, one way or both: if that lasts, both ends give up. */
+  /** The link is blocked in one or both directions. If it stays blocked, both ends time out. */
   starve(): void {
     if (this.#starving) return
     this.#starving = true
@@ -69,14 +69,14 @@ export class Connection {
     })
   }
 
-  /** What was held up goes on. */
+  /** Delivers what was held back while the link was blocked. */
   release(): void {
     if (this.network.passes(this.near.host, this.farHost)) this.#starving = false
     this.near.release()
     this.far?.release()
   }
 
-  /** Both ends learn that it is over; what is on its way is lost, or arrives before that. */
+  /** Notifies both ends that the connection is closed. Frames in flight are either lost or delivered first. */
   break(reason: string): void {
     if (this.isOver) return
     this.finish()
@@ -110,7 +110,7 @@ export class Connection {
   }
 }
 
-/** One side of a connection: what its owner sends arrives at the other one in order. */
+/** One side of a connection. What its owner sends arrives at the other side in order. */
 export class End implements IncomingStream {
   readonly host: string
   readonly process: Process
@@ -118,12 +118,12 @@ export class End implements IncomingStream {
   readonly #to: string
   readonly #link: Link
   #listener: (MessageListener & Partial<IncomingListener>) | undefined
-  /** Bytes that were sent and that the other side has not taken. */
+  /** Bytes that were sent but not yet read by the other side. */
   unsentBytes = 0
   readonly full = false
-  /** What it sent arrives no earlier than this. */
+  /** The earliest time at which the next frame may arrive, which preserves order. */
   #lastArrival = 0
-  /** What the blocked link holds back. */
+  /** Arrivals held back by a blocked link. */
   #held: Arrival[] = []
   #severed = false
   #closed = false
@@ -147,7 +147,7 @@ export class End implements IncomingStream {
 
   send(frame: Uint8Array): void {
     if (this.#closed || !this.process.alive) return
-    // Raft can do without the order of its messages, and without some of them: faults make use of it. Hellos come in order.
+    // Raft tolerates reordered and lost messages, so faults may do both. Hellos always arrive in order.
     const loose = this.#connection.path === connectMethod.path && frame.length > 0 && frame[0] !== HELLO
     const { network } = this.#connection
     const link = this.#link
@@ -172,7 +172,7 @@ export class End implements IncomingStream {
     }
   }
 
-  /** Sends nothing more. The side that dialled still reads; the other one ends the connection with it. */
+  /** Stops sending. The dialing side can still read; on the accepting side, this closes the connection. */
   end(): void {
     if (this.#closed) return
     this.#closed = true
@@ -180,7 +180,7 @@ export class End implements IncomingStream {
     this.arrive({ isFrame: false, run: () => this.#connection.far?.readAll() })
   }
 
-  /** Ends the connection after what was sent. */
+  /** Closes the connection once everything sent has arrived. */
   #leave(): void {
     const run = (): void => {
       this.#connection.other(this)?.over('the other side closed the connection')
@@ -193,12 +193,12 @@ export class End implements IncomingStream {
     this.end()
   }
 
-  /** Every receiver takes what comes. */
+  /** No-op: receivers accept every frame. */
   pause(): void {}
 
   resume(): void {}
 
-  /** Ends it at once; what was sent may still arrive. */
+  /** Closes the connection immediately. Frames already sent may still arrive. */
   abort(): void {
     this.#deaf = true
     if (this.#connection.isOver) return
@@ -207,7 +207,7 @@ export class End implements IncomingStream {
     this.#leave()
   }
 
-  /** @internal Something comes to the other side, after what was sent before. */
+  /** @internal Schedules an arrival at the other side, after everything sent earlier. */
   arrive(arrival: Arrival): void {
     const { network } = this.#connection
     const delay = network.delay(this.#link)
@@ -215,7 +215,9 @@ export class End implements IncomingStream {
     network.events.schedule(this.#lastArrival, () => this.#pass(arrival))
   }
 
-  /** @internal What was held back arrives in a moment. What comes until then waits behind it. */
+  /**
+   * @internal Delivers held arrivals after a short delay. Anything that arrives in the meantime queues behind them.
+   */
   release(): void {
     if (this.#held.length === 0) return
     const { network } = this.#connection
@@ -227,7 +229,7 @@ export class End implements IncomingStream {
     })
   }
 
-  /** @internal From now on nothing of it counts; with `keep`, what is on its way does. */
+  /** @internal Stops this end from sending. Frames in flight are dropped unless `keep` is set. */
   sever(keep: boolean): void {
     this.#closed = true
     this.#severed ||= !keep
@@ -251,14 +253,14 @@ export class End implements IncomingStream {
     })
   }
 
-  /** @internal The other side sends nothing more. */
+  /** @internal The other side has finished sending. */
   readAll(): void {
     this.process.deliver(() => {
       if (!this.#deaf) this.#listener?.ended?.()
     })
   }
 
-  /** @internal The connection is over: told last. */
+  /** @internal Reports that the connection is closed, after all other arrivals. */
   over(reason: string): void {
     this.#closed = true
     const { events } = this.#connection.network

@@ -10,14 +10,14 @@ import type { Dice } from './dice.ts'
 import type { Change, Io } from './disk.ts'
 import { Rows, textOf } from './rows.ts'
 
-/** A LevelDB database as it stands on a disk: what readers see, and what of it a power loss can take back. */
+/** A LevelDB database on disk: what readers see, and which part of that a power loss can undo. */
 export class DatabaseFiles {
   rows = new Rows()
-  /** What is durable, where that is not all of `rows`, and the batches that are not. */
+  /** The durable rows, if they differ from `rows`, and the unsynced batches. */
   #durable: Rows | undefined
   #unsynced: (readonly Change[])[] = []
 
-  /** Another database with what this one holds now. */
+  /** Returns a database with the current contents of this one. */
   clone(): DatabaseFiles {
     const copy = new DatabaseFiles()
     copy.rows = this.rows.clone()
@@ -29,13 +29,13 @@ export class DatabaseFiles {
       this.#durable ??= this.rows.clone()
       this.#unsynced.push(changes)
     } else if (this.#durable !== undefined) {
-      // Only the write-ahead file in use is synced: what was written to an older one can still be lost.
+      // Only the current write-ahead file is synced, so writes to an older one can still be lost.
       change(this.#durable, changes)
     }
     change(this.rows, changes)
   }
 
-  /** Any of the batches that were not synced is lost, not only the last ones. */
+  /** Any subset of the unsynced batches may be lost, not just the most recent ones. */
   losePower(dice: Dice): void {
     if (this.#durable === undefined) return
     for (const changes of this.#unsynced) if (dice.chance(0.5)) change(this.#durable, changes)
@@ -43,7 +43,7 @@ export class DatabaseFiles {
     this.recover()
   }
 
-  /** Opened anew: LevelDB writes what it finds in its logs into tables, and syncs them. */
+  /** On reopening, LevelDB writes the contents of its logs to tables and syncs them. */
   recover(): void {
     this.#durable = undefined
     this.#unsynced = []
@@ -57,7 +57,7 @@ function change(rows: Rows, changes: readonly Change[]): void {
   }
 }
 
-/** A database that a process has open. */
+/** A database opened by a process. */
 export class SimulatedDatabase implements Database {
   readonly #name: string
   readonly #files: DatabaseFiles
@@ -87,7 +87,7 @@ export class SimulatedDatabase implements Database {
     await this.#io.wait(20)
   }
 
-  /** It frees what is deleted at once. */
+  /** Always 0: deleted data is freed immediately. */
   async approximateSize(): Promise<number> {
     return 0
   }
@@ -142,7 +142,7 @@ export class SimulatedDatabase implements Database {
     let keys = rows.between(lowOf(range), highOf(range))
     if (range.reverse) keys.reverse()
     if (range.limit !== undefined) keys = keys.slice(0, range.limit)
-    // The rows as they are now: an iterator of LevelDB reads a snapshot.
+    // Capture the current rows, because a LevelDB iterator reads from a snapshot.
     const found = keys.map((key) => [key, rows.get(key)!] as const)
     const io = this.#io
     let position = 0
@@ -166,7 +166,7 @@ export class SimulatedDatabase implements Database {
   }
 }
 
-/** The next key after a key is that key and a zero byte. */
+/** Appending a zero byte to a key gives its immediate successor. */
 const NEXT = '\0'
 
 function lowOf({ gt, gte }: DatabaseRange): string | undefined {

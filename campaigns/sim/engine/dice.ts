@@ -1,6 +1,6 @@
 import { Random } from '../../../src/raft/random.ts'
 
-/** A seeded source of chance with the distributions that a simulation needs. */
+/** A seeded random number generator with the distributions that a simulation needs. */
 export class Dice {
   readonly #random: Random
 
@@ -8,19 +8,19 @@ export class Dice {
     this.#random = new Random(seed)
   }
 
-  /** A source of its own for every part of a run, so that what one part draws changes nothing for the others. */
+  /** Derives an independent stream for each part of a run, so that one part's draws do not affect the others. */
   static of(seed: number, name: string): Dice {
     let mixed = Math.imul(seed ^ 0x9e3779b9, 0x85ebca6b) ^ (seed / 0x1_0000_0000)
     for (let i = 0; i < name.length; i++) mixed = Math.imul(mixed ^ name.charCodeAt(i), 0x01000193)
     return new Dice(mixed >>> 0)
   }
 
-  /** A whole number from 0 up to, and without, `bound`. */
+  /** An integer in [0, `bound`). */
   below(bound: number): number {
     return this.#random.below(bound)
   }
 
-  /** In [0, 1). */
+  /** A number in [0, 1). */
   unit(): number {
     return this.#random.below(0x1_0000_0000) / 0x1_0000_0000
   }
@@ -29,17 +29,17 @@ export class Dice {
     return probability > 0 && this.unit() < probability
   }
 
-  /** From `low` up to `high`. */
+  /** A number in [`low`, `high`). */
   between(low: number, high: number): number {
     return low + this.unit() * (high - low)
   }
 
-  /** Of an exponential distribution. */
+  /** A sample from an exponential distribution. */
   exponential(mean: number): number {
     return rounded(-mean * Math.log(1 - this.unit()))
   }
 
-  /** Of a Pareto distribution: mostly near `least`, now and then far above it, at most `most`. */
+  /** A sample from a Pareto distribution: usually near `min`, occasionally far above it, and capped at `max`. */
   heavyTailed(least: number, shape: number, most: number): number {
     return rounded(Math.min(most, least * Math.exp(-Math.log(1 - this.unit()) / shape)))
   }
@@ -52,7 +52,7 @@ export class Dice {
     return choices[this.below(choices.length)]!
   }
 
-  /** One of the choices, each with a chance in proportion to its weight. */
+  /** Picks one of the choices, with a probability proportional to its weight. */
   weighted<T>(choices: readonly T[], weightOf: (choice: T) => number): T {
     const total = choices.reduce((sum, choice) => sum + weightOf(choice), 0)
     let left = this.unit() * total
@@ -74,8 +74,8 @@ export class Dice {
 }
 
 /**
- * To 1/1024, which adds up exactly: the last bits of a logarithm (and even more of a power) may be others in code
- * that was optimized than in code that was not, and a replay must not depend on that.
+ * Rounds to a multiple of 1/1024, so that sums are exact. The last bits of a logarithm (and even more so of a power)
+ * can differ between optimized and unoptimized code, and a replay must not depend on that.
  */
 function rounded(value: number): number {
   return Math.round(value * 1024) / 1024

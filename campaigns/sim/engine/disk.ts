@@ -9,34 +9,34 @@ import type { Process } from './process.ts'
 import type { Rows } from './rows.ts'
 import { SlotFileContent } from './slot-file.ts'
 
-/** However slow a disk is, this is the longest that anything takes. */
+/** The maximum duration of an operation, however slow the disk is. */
 const SLOWEST_MS = 3000
 
-/** How often a disk that hangs is looked at again. */
+/** The interval at which a write to a hung disk is rechecked. */
 const HANG_MS = 20
 
-/** What the disk does to whoever uses it; faults change it while the simulation runs. */
+/** How a disk behaves. Faults change this while the simulation runs. */
 export interface DiskTemper {
-  /** How long a write with its sync takes, in milliseconds: mostly, and at most. */
+  /** The typical and the maximum duration of a synced write, in milliseconds. */
   syncMs: number
   slowestMs: number
-  /** Every operation takes so many times as long. */
+  /** Multiplies the duration of every operation. */
   slowness: number
   /** No space is left. */
   full: boolean
-  /** No write ends, as long as this is so. */
+  /** While true, no write completes. */
   hangs: boolean
-  /** What it says is free, in bytes. */
+  /** The free space that the disk reports, in bytes. */
   freeBytes: number
-  /** The next write or sync fails, and after it every write of that process. */
+  /** Fails the next write or sync, and then every later write by that process. */
   failNext: 'write' | 'sync' | undefined
-  /** The process dies at so many I/O steps from now. Undefined: it does not. */
+  /** If set, the process crashes after this many more I/O steps. */
   crashIn: number | undefined
-  /** The process dies while it writes the next batch of which this is true. */
+  /** The process crashes while writing the next batch that matches this predicate. */
   crashAt: ((database: string, changes: readonly Change[]) => boolean) | undefined
 }
 
-/** A disk with which nothing is wrong. */
+/** The behavior of a disk without faults. */
 export function soundDisk(syncMs: number, slowestMs: number): DiskTemper {
   return {
     syncMs,
@@ -51,25 +51,27 @@ export function soundDisk(syncMs: number, slowestMs: number): DiskTemper {
   }
 }
 
-/** What the disk tells whoever watches it. */
+/** Receives a disk's events. */
 export interface DiskWatcher {
-  /** A batch is on disk, for good where it is `durable`. A value of undefined: the key is deleted. */
+  /**
+   * A batch was written; if `durable`, it survives a power loss. An undefined value means that the key was deleted.
+   */
   written(database: string, changes: readonly Change[], durable: boolean): void
-  /** Something else was done: for the trace. */
+  /** Describes any other operation, for the trace. */
   did(what: string): void
-  /** The process that used it dies at this very step. */
+  /** The process that uses the disk crashes at this step. */
   crashed(): void
 }
 
 export type Change = readonly [key: string, value: Uint8Array | undefined]
 
 /**
- * One machine's disk: LevelDB databases and plain files, as they are after crashes of the process (which keep
- * the page cache) and of the machine (which does not). It outlives processes; each uses it through a mount.
+ * One machine's disk: LevelDB databases and plain files. It models process crashes (which preserve the page cache)
+ * and machine crashes (which do not). It outlives processes, each of which accesses it through a mount.
  *
- * What it does to LevelDB was measured on the real one: any subset of batches that were not synced can be lost,
- * a synced one that was under way is there or is not, a sync that failed may be there after a reopen, and all
- * that a reopen finds in its logs becomes durable.
+ * The LevelDB model is based on measurements of the real one: any subset of unsynced batches can be lost, a synced
+ * batch in progress is either fully present or absent, a batch whose sync failed may be present after a reopen, and
+ * everything that a reopen finds in the logs becomes durable.
  */
 export class SimulatedDisk {
   readonly temper: DiskTemper
@@ -79,7 +81,7 @@ export class SimulatedDisk {
   readonly #databases = new Map<string, DatabaseFiles>()
   readonly #files = new Map<string, Uint8Array>()
   readonly #slotFiles = new Map<string, SlotFileContent>()
-  /** What is under way; each decides itself what becomes of it when the process or the machine dies. */
+  /** Writes in progress. Each callback decides the fate of its write when the process or the machine crashes. */
   readonly underWay = new Set<(power: boolean) => void>()
 
   constructor(events: Events, dice: Dice, temper: DiskTemper, watcher: DiskWatcher) {
@@ -93,7 +95,7 @@ export class SimulatedDisk {
     return new Mount(this, process, this.#databases, this.#files, this.#slotFiles)
   }
 
-  /** What it holds now: a snapshot of the machine has it, and so has a backup of the disk. */
+  /** The current contents, as a VM snapshot or a disk backup would capture them. */
   image(): DiskImage {
     return {
       databases: cloned(this.#databases),
@@ -102,14 +104,14 @@ export class SimulatedDisk {
     }
   }
 
-  /** Puts an image in the place of everything. No process uses the disk. */
+  /** Replaces all contents with an image. No process may be using the disk. */
   restore(image: DiskImage): void {
     replace(this.#databases, cloned(image.databases))
     replace(this.#files, image.files)
     replace(this.#slotFiles, cloned(image.slotFiles))
   }
 
-  /** The process is gone; with `power` the machine is, and what was not synced. */
+  /** The process has crashed. With `power`, so has the machine, and unsynced data may be lost. */
   crash(power: boolean): void {
     for (const ending of this.underWay) ending(power)
     this.underWay.clear()
@@ -118,7 +120,7 @@ export class SimulatedDisk {
     for (const file of this.#slotFiles.values()) file.losePower(this.dice)
   }
 
-  /** What a database holds now. */
+  /** The current rows of a database. */
   rows(database: string): Rows {
     return this.#databases.get(database)!.rows
   }
@@ -130,7 +132,7 @@ export class SimulatedDisk {
   }
 }
 
-/** Everything that a disk held at one moment. */
+/** The contents of a disk at one point in time. */
 export interface DiskImage {
   readonly databases: ReadonlyMap<string, DatabaseFiles>
   readonly files: ReadonlyMap<string, Uint8Array>
@@ -267,16 +269,16 @@ class Mount implements CopyingDisk {
 
 interface WriteWork {
   readonly sync: boolean
-  /** What the write does, once it is done. `durable`: a power loss does not take it back. */
+  /** Applies the write when it completes. If `durable`, a power loss cannot undo it. */
   done(durable: boolean): void
   what(): string
 }
 
-/** The input and output of one process: steps at which it can fail or die. */
+/** The I/O of one process, as steps at which it can fail or crash. */
 export class Io {
   readonly #disk: SimulatedDisk
   readonly #process: Process
-  /** After a write that failed every later one does, until the process has ended. */
+  /** Once a write has failed, every later write fails too, until the process exits. */
   #broken: Error | undefined
 
   constructor(disk: SimulatedDisk, process: Process) {
@@ -292,7 +294,7 @@ export class Io {
     return this.#disk.temper.syncMs
   }
 
-  /** One I/O step. False: the process is dead, maybe since now. */
+  /** Takes one I/O step. Returns false if the process is dead, possibly because of this step. */
   step(): boolean {
     if (!this.#process.alive) return false
     const { temper, watcher } = this.#disk
@@ -302,7 +304,7 @@ export class Io {
     return false
   }
 
-  /** A batch is about to be written. It may be the one that the process dies at, when it is on its way. */
+  /** Called before a batch is written. If it matches `crashAt`, the process crashes during the write. */
   begins(database: string, changes: readonly Change[]): void {
     const { temper, events, watcher } = this.#disk
     if (!this.#process.alive || temper.crashAt?.(database, changes) !== true) return
@@ -310,7 +312,7 @@ export class Io {
     events.after(0, () => this.#process.alive && watcher.crashed())
   }
 
-  /** Lets time pass as a read does. */
+  /** Simulates the latency of a read. */
   wait(least: number): Promise<void> {
     return new Promise((resolve) => {
       const time = this.#disk.latency(least)
@@ -318,14 +320,14 @@ export class Io {
     })
   }
 
-  /** A write, or a sync: takes its time, may fail, and may be cut off by a crash, done or not done. */
+  /** A write or a sync. It takes time and may fail. If a crash interrupts it, it may or may not take effect. */
   write(least: number, failure: string, work: WriteWork): Promise<void> {
     const { events, underWay, dice, temper } = this.#disk
     return new Promise((resolve, reject) => {
       if (!this.step()) return
       const ending = (power: boolean): void => {
         event.cancelled = true
-        // In the page cache it is as good as there, unless the machine goes too: then it depends.
+        // A write that reached the page cache survives a process crash, but not necessarily a power loss.
         if (dice.chance(0.5)) work.done(power && work.sync)
       }
       const end = (): void => {
@@ -357,7 +359,7 @@ export class Io {
       this.#disk.watcher.did(`fails because the disk is full: ${work.what()}`)
       this.#broken = noSpace()
     } else if (temper.failNext !== undefined) {
-      // A sync that failed: the bytes are in the page cache, marked as clean, and may never reach the disk.
+      // After a failed sync, the bytes are in the page cache, marked clean, and may never reach the disk.
       if (temper.failNext === 'sync' && this.#disk.dice.chance(0.6)) work.done(false)
       this.#disk.watcher.did(`gets a ${temper.failNext} error: ${work.what()}`)
       temper.failNext = undefined

@@ -1,34 +1,34 @@
 import { runMicrotasks } from './microtasks.ts'
 
-/** Everything happens at a multiple of this, in milliseconds. */
+/** The resolution of virtual time, in milliseconds. Every event happens at a multiple of it. */
 export const TIME_UNIT_MS = 1 / 1024
 
-/** Something that happens at a moment of virtual time. */
+/** An event scheduled at a point in virtual time. */
 export interface Event {
   at: number
-  /** Breaks ties: what was scheduled first happens first. */
+  /** Breaks ties: the event that was scheduled first runs first. */
   order: number
   run: () => void
   cancelled: boolean
 }
 
 /**
- * Virtual time, in milliseconds: nothing happens but what is in the queue, one event after the other, and after
- * each of them everything that the code under test had waiting in promises.
+ * Virtual time, in milliseconds. Only queued events happen, one at a time. After each one, all pending promise
+ * callbacks of the code under test are run.
  */
 export class Events {
   now = 0
-  /** The time of day at which virtual time began, in milliseconds since 1970. */
+  /** The wall-clock time at which virtual time started, in milliseconds since the Unix epoch. */
   epochMs = Date.UTC(2026, 5)
-  /** How many have happened. */
+  /** The number of events run so far. */
   count = 0
   readonly #heap: Event[] = []
-  /** What is to happen at once, in order: nothing that is scheduled later can come before it. */
+  /** Events that are due immediately, in order. Nothing scheduled later can run before them. */
   readonly #soon: Event[] = []
   #soonNext = 0
   #order = 0
 
-  /** @param at rounded to the unit of time; never before now */
+  /** @param at rounded to the time unit, and never earlier than now */
   schedule(at: number, run: () => void): Event {
     const event: Event = {
       at: Math.max(Math.round(at / TIME_UNIT_MS) * TIME_UNIT_MS, this.now),
@@ -45,7 +45,7 @@ export class Events {
     return this.schedule(this.now + milliseconds, run)
   }
 
-  /** Lets the next event happen. False: there is none before `end`; then it is `end`. */
+  /** Runs the next event. If none is due by `end`, advances the time to `end` and returns false. */
   next(end: number): boolean {
     for (;;) {
       const event = this.#take(end)
@@ -62,7 +62,7 @@ export class Events {
     }
   }
 
-  /** Takes the next event out, where there is one up to `end`. */
+  /** Removes and returns the next event, if one is due by `end`. */
   #take(end: number): Event | undefined {
     const soon = this.#soon[this.#soonNext]
     const event = this.#heap[0]

@@ -1,11 +1,11 @@
 import { setFlagsFromString } from 'node:v8'
 
 /**
- * Runs every promise reaction that is due, and what becomes due by that, before it returns.
+ * Synchronously runs all pending promise callbacks, including any that they queue.
  *
- * V8 does so by itself only when the stack is empty, which would cost a turn of the real event loop for every
- * event of the simulation. Its own word for it lets a simulation run thousands of events in one turn, and each
- * of them to its end before the next. It does nothing when a promise reaction called it: see `outsidePromises`.
+ * V8 normally does this only when the stack is empty, which would cost one turn of the real event loop per simulated
+ * event. Calling its intrinsic lets a simulation run thousands of events in one turn, each to completion before the
+ * next. It has no effect when called from a promise callback: see `outsidePromises`.
  */
 export const runMicrotasks: () => void = (() => {
   setFlagsFromString('--allow-natives-syntax')
@@ -13,7 +13,7 @@ export const runMicrotasks: () => void = (() => {
   return new Function('%PerformMicrotaskCheckpoint()') as () => void
 })()
 
-/** Runs `work` in a turn of the event loop of its own, where `runMicrotasks` works. */
+/** Runs `work` in its own turn of the event loop, where `runMicrotasks` works. */
 export function outsidePromises<T>(work: () => T): Promise<T> {
   return new Promise((resolve, reject) => {
     setImmediate(() => {

@@ -4,19 +4,19 @@ import { Connection } from './connection.ts'
 import type { Events } from './events.ts'
 import type { Process } from './process.ts'
 
-/** How one direction between two hosts is. Faults change it while the simulation runs. */
+/** The state of one direction between two hosts. Faults change it while the simulation runs. */
 export class Link {
-  /** How many faults block it: frames wait, as TCP keeps them, and arrive when it is open again. */
+  /** The number of faults blocking the link. As with TCP, frames are buffered and arrive once it is unblocked. */
   blocked = 0
-  /** Probabilities, for frames whose receiver can do without order. */
+  /** Probabilities, applied only to frames whose receiver tolerates reordering. */
   loss = 0
   duplication = 0
   reordering = 0
-  /** What a frame takes on top, in milliseconds: mostly a little more than this, now and then a lot. */
+  /** Extra latency per frame, in milliseconds: usually slightly more than this, occasionally much more. */
   slowMs = 0
 }
 
-/** What the network tells whoever watches it. */
+/** Receives the network's events. */
 export interface NetworkWatcher {
   delivered(from: string, to: string, frame: Uint8Array, path: string): void
   lost(from: string, to: string, frame: Uint8Array): void
@@ -27,24 +27,24 @@ interface Listener {
   readonly handler: StreamHandler
 }
 
-/** How long a client's connection may carry nothing, in milliseconds: its protocol has no pings. */
+/** How long a stalled client connection stays open, in milliseconds. The client protocol has no pings. */
 export const CLIENT_PATIENCE_MS = 6000
 
-/** How long a connection attempt to nobody takes, in milliseconds. */
+/** How long a connection attempt to an unreachable host takes, in milliseconds. */
 const CONNECT_TIMEOUT_MS = 1000
 
 /**
- * The network between hosts: connections that keep their order while they stand, wait while a link is blocked
- * and break when that lasts. What was sent on one that broke may still arrive.
+ * The network between hosts. Connections preserve order, stall while a link is blocked, and break if it stays
+ * blocked. Data sent on a broken connection may still arrive.
  */
 export class Network {
   readonly events: Events
   readonly dice: Dice
   readonly watcher: NetworkWatcher
-  /** What a frame takes at the least, in milliseconds. */
+  /** The minimum latency of a frame, in milliseconds. */
   readonly latencyMs: number
   readonly #links = new Map<string, Link>()
-  /** By address and path. */
+  /** Keyed by address and path. */
   readonly #listeners = new Map<string, Listener>()
   readonly #connections = new Set<Connection>()
 
@@ -65,15 +65,15 @@ export class Network {
     return link
   }
 
-  /** Has a process answer the streams that are dialled at an address, by path. */
+  /** Registers a process's handlers, by path, for streams dialed to an address. */
   listen(address: string, process: Process, handlers: ReadonlyMap<string, StreamHandler>): void {
     for (const [path, handler] of handlers) this.#listeners.set(address + path, { process, handler })
   }
 
   /**
-   * Makes what dials for a process.
+   * Creates the dial function for a process.
    *
-   * @param patienceMs how long a connection that carries nothing across is kept
+   * @param stallTimeoutMs how long a stalled connection stays open
    */
   dialer(process: Process, patienceMs: number): Dial {
     return (address, path, listener) => {
@@ -87,7 +87,7 @@ export class Network {
     }
   }
 
-  /** Frames from one host to the other wait from now on, and connections break if that lasts. */
+  /** Holds back frames from one host to the other. Connections break if the link stays blocked. */
   block(from: string, to: string): void {
     this.link(from, to).blocked++
     for (const connection of this.#connections) {
@@ -104,12 +104,12 @@ export class Network {
     }
   }
 
-  /** Whether frames pass both ways. */
+  /** True if frames can pass in both directions. */
   passes(one: string, other: string): boolean {
     return this.link(one, other).blocked === 0 && this.link(other, one).blocked === 0
   }
 
-  /** Breaks what stands between two hosts. */
+  /** Breaks all connections between two hosts. */
   reset(one: string, other: string): void {
     for (const connection of this.#connections) {
       if (connection.joins(one, other)) connection.break('the connection was reset')
@@ -117,14 +117,14 @@ export class Network {
   }
 
   /**
-   * A process is gone. Its machine says so to whom it was connected with; where the machine is gone as well
-   * (`power`), they find out when they lose patience.
+   * A process has died. Its machine resets its connections. If the machine is down too (`power`), the remote ends
+   * find out only by timing out.
    */
   died(process: Process, power: boolean): void {
     for (const connection of this.#connections) connection.died(process, power)
   }
 
-  /** How long the next frame takes, in milliseconds. */
+  /** The latency of the next frame, in milliseconds. */
   delay(link: Link): number {
     const usual = this.latencyMs + this.dice.exponential(this.latencyMs)
     return link.slowMs === 0 ? usual : usual + this.dice.heavyTailed(link.slowMs, 1.1, 4000)

@@ -2,8 +2,8 @@ import type { Clock, Timer } from '../../../src/clock.ts'
 import { type Event, type Events, TIME_UNIT_MS } from './events.ts'
 
 /**
- * What runs on one simulated machine between a start and an end: nothing reaches it but through `deliver`, and
- * when it is dead nothing that it still does has any effect.
+ * One process on a simulated machine, from start to exit. All input reaches it through `deliver`, and once it is
+ * dead, nothing it does has any effect.
  */
 export class Process {
   readonly name: string
@@ -28,24 +28,24 @@ export class Process {
     return this.#paused
   }
 
-  /** True while it runs and has heard all that came so far. In the moment when it goes on after a pause, it has not. */
+  /** True while it is running and has handled all input so far. False at the instant it resumes from a pause. */
   get awake(): boolean {
     return this.#alive && !this.#paused && this.#resumedAt !== this.#events.now
   }
 
-  /** Something happens to it: now, when it wakes, or never. */
+  /** Runs a callback in this process: immediately, on resume if it is paused, or never if it is dead. */
   deliver(run: () => void): void {
     if (!this.#alive) return
     if (this.#paused) this.#backlog.push(run)
     else run()
   }
 
-  /** It stops, as if by SIGSTOP: what happens meanwhile waits. */
+  /** Suspends the process, like SIGSTOP. Input is queued in the meantime. */
   pause(): void {
     this.#paused = true
   }
 
-  /** It goes on, with all that came meanwhile, in the order in which it came. */
+  /** Resumes the process and delivers the queued input in order. */
   resume(): void {
     if (!this.#paused) return
     this.#paused = false
@@ -55,7 +55,7 @@ export class Process {
     for (const run of backlog) this.#events.after(0, () => this.deliver(run))
   }
 
-  /** Resolves after this much of its own time; never if it dies first. */
+  /** Resolves after this much time on the process's own clock, or never if it dies first. */
   sleep(milliseconds: number): Promise<void> {
     return new Promise((resolve) => this.clock.after(milliseconds, resolve))
   }
@@ -67,7 +67,7 @@ export class Process {
   }
 }
 
-/** A process's own idea of time, which may run fast, slow or ahead of what is. */
+/** A process's own clock, which may run fast or slow, or jump ahead. */
 class SimulatedClock implements Clock {
   readonly #events: Events
   readonly #process: Process
@@ -101,7 +101,7 @@ class SimulatedClock implements Clock {
     this.#events.after(0, () => this.#process.deliver(run))
   }
 
-  /** From now on it counts so many milliseconds for each that passes. */
+  /** Sets how many milliseconds the clock advances per millisecond of virtual time. */
   setRate(rate: number): void {
     this.#then = this.now()
     this.#since = this.#events.now
@@ -109,7 +109,7 @@ class SimulatedClock implements Clock {
     for (const timer of this.#timers) this.#arm(timer)
   }
 
-  /** It is later all of a sudden, as after a machine slept. */
+  /** Jumps forward, as after a machine wakes from sleep. */
   jump(milliseconds: number): void {
     this.#then += milliseconds
     for (const timer of this.#timers) this.#arm(timer)
@@ -122,7 +122,8 @@ class SimulatedClock implements Clock {
   #arm(timer: SimulatedTimer): void {
     if (timer.event !== undefined) timer.event.cancelled = true
     const left = timer.due - this.now()
-    // Events happen at whole units of time. With a clock that drifts, a timer may ring a fraction too early, and be set again for the rest.
+    // Events happen at whole time units, so with a drifting clock a timer may fire slightly early and be set again
+    // for the remainder.
     const wait = left <= 0 ? 0 : Math.max(TIME_UNIT_MS, left / this.#rate)
     timer.event = this.#events.after(wait, timer.ring)
     this.#timers.add(timer)
@@ -144,7 +145,7 @@ class SimulatedTimer implements Timer {
     this.#run = run
   }
 
-  /** Its time has come: it is heard at once, unless the process is paused. */
+  /** Called when the timer is due. It fires immediately unless the process is paused. */
   readonly ring = (): void => {
     if (this.#process.paused) this.#process.deliver(() => this.#fire())
     else if (this.#process.alive) this.#fire()

@@ -1,4 +1,4 @@
-/** Ordered rows, keyed by bytes as latin1, whose order is that of the bytes. */
+/** Rows in key order. Keys are bytes decoded as latin1, which preserves byte order. */
 export class Rows {
   readonly #values: Map<string, Uint8Array>
   readonly #keys: string[]
@@ -35,14 +35,14 @@ export class Rows {
     return bytes
   }
 
-  /** The keys from `low` (included) up to `high` (not included). */
+  /** The keys from `low` (inclusive) to `high` (exclusive). */
   between(low: string | undefined, high: string | undefined): string[] {
     const first = low === undefined ? 0 : this.#position(low)
     const end = high === undefined ? this.#keys.length : this.#position(high)
     return this.#keys.slice(first, Math.max(first, end))
   }
 
-  /** Where the first key stands that is not below this one. */
+  /** The index of the first key that is greater than or equal to this one. */
   #position(key: string): number {
     let low = 0
     let high = this.#keys.length
@@ -55,7 +55,7 @@ export class Rows {
   }
 }
 
-/** The key as text. */
+/** Decodes a key as latin1. */
 export function textOf(key: Uint8Array): string {
   return Buffer.from(key.buffer, key.byteOffset, key.length).toString('latin1')
 }

@@ -7,7 +7,7 @@ interface Pending {
   readonly bytes: Uint8Array
 }
 
-/** A file written in place: what the page cache holds, and what of it a power loss can take back or tear. */
+/** A file written in place: its contents in the page cache, and which writes a power loss can undo or tear. */
 export class SlotFileContent {
   readonly cached: Uint8Array
   #durable: Uint8Array
@@ -19,7 +19,7 @@ export class SlotFileContent {
     this.#durable = new Uint8Array(size)
   }
 
-  /** Another file with what this one holds now. */
+  /** Returns a file with the current contents of this one. */
   clone(): SlotFileContent {
     const copy = new SlotFileContent(this.cached.length)
     copy.cached.set(this.cached)
@@ -31,7 +31,7 @@ export class SlotFileContent {
     const copy = new Uint8Array(bytes)
     this.cached.set(copy, offset)
     this.#pending.push({ version: ++this.version, offset, bytes: copy })
-    // What was overwritten many times over has long been written back.
+    // Assume that a write followed by this many others has long since been written back.
     if (this.#pending.length > 64) this.#writeBack(this.#pending.shift()!)
   }
 
@@ -43,8 +43,8 @@ export class SlotFileContent {
   }
 
   /**
-   * The kernel writes back when it likes and each place by itself, so every place holds any one of the versions
-   * that it had since the sync; the device may have been at one of them, and have got only half way.
+   * The kernel writes back each offset independently and at any time, so each may hold any of the versions written
+   * since the last sync. One write may also be torn, if the device was partway through it.
    */
   losePower(dice: Dice): void {
     const offsets = new Set(this.#pending.map(({ offset }) => offset))

@@ -8,7 +8,8 @@ import { status } from '../../../src/rpc/status.ts'
 import { OK_TRAILERS, trailers } from '../../../src/rpc/trailers.ts'
 import type { UnaryHandler } from '../../../src/rpc/unary-call.ts'
 
-// A unary call is a connection of its own, with one frame in each direction. So calls can overtake each other, and fail one by one.
+// Each unary call uses its own connection, with one frame in each direction, so calls can overtake each other and
+// fail independently.
 
 const NO_BYTES = new Uint8Array(0)
 
@@ -39,10 +40,10 @@ export function callOver(
 }
 
 /**
- * Serves unary calls on the simulated network. They have no deadline, which the router would compare with the real clock. A client
- * cancels its call instead.
+ * Serves unary calls on the simulated network. They have no deadline, because the router would compare it with the
+ * real clock. Clients cancel their calls instead.
  *
- * @param forwarded true on the port for nodes
+ * @param forwarded true on the peer port
  */
 export function serveCalls(path: string, handler: UnaryHandler, forwarded: boolean): StreamHandler {
   return (stream) => {

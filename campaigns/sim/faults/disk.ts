@@ -28,7 +28,7 @@ const slow: Fault = {
   },
 }
 
-/** No space is left until somebody frees some; the node stops, and cannot start before. */
+/** The disk is full until the fault ends. The node stops and cannot restart until then. */
 const full: Fault = {
   name: 'full-disk',
   weight: 2,

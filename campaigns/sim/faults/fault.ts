@@ -4,7 +4,7 @@ import type { Events } from '../engine/events.ts'
 import type { Network } from '../engine/network.ts'
 import type { SimulatedNode } from '../node.ts'
 
-/** A cluster, as the faults of machines and networks see it. */
+/** The view of a cluster that machine and network faults need. */
 export interface FaultTarget {
   readonly events: Events
   readonly network: Network
@@ -17,22 +17,22 @@ export interface FaultTarget {
   leaderOrAny(dice: Dice): NodeId
 }
 
-/** Something that can go wrong. A plug-in: it needs a place in the list of `index.ts`, and nothing else. */
+/** A fault that can be injected. To add one, just list it in `index.ts`. */
 export interface Fault<Target = FaultTarget> {
   readonly name: string
-  /** How often it is chosen, compared with the others. */
+  /** The relative probability of being chosen. */
   readonly weight: number
-  /** It means nothing in a cluster of fewer. */
+  /** The smallest cluster that the fault applies to. */
   readonly leastNodes: number
-  /** About how long it lasts, in milliseconds. */
+  /** The typical duration, in milliseconds. */
   readonly lastsMs: number
   /**
-   * Lets it go wrong, now.
+   * Injects the fault.
    *
-   * @returns what ends it; undefined: it is over at once, or could not be done
+   * @returns a function that ends it, or undefined if it is instantaneous or could not be applied
    */
   apply(world: Target, dice: Dice): Ending | undefined
 }
 
-/** Puts right what a fault did. Called once. */
+/** Reverts a fault. Called once. */
 export type Ending = () => void

@@ -7,7 +7,7 @@ import { NODE_FAULTS } from './node.ts'
 import { PARTITIONS, STRANDED_READER } from './partitions.ts'
 import { SESSION_FAULTS } from './session.ts'
 
-/** The faults of machines and networks, which apply to any cluster. */
+/** Machine and network faults, which apply to any cluster. */
 export const MACHINE_FAULTS: readonly Fault[] = Object.freeze([
   ...PARTITIONS,
   ...NETWORK_FAULTS,
@@ -15,7 +15,7 @@ export const MACHINE_FAULTS: readonly Fault[] = Object.freeze([
   ...DISK_FAULTS,
 ])
 
-/** Everything that can go wrong. The order is part of what a seed means. */
+/** All faults. Changing the order changes the run that each seed produces. */
 export const FAULTS: readonly Fault<World>[] = Object.freeze([
   ...MACHINE_FAULTS,
   ...SESSION_FAULTS,

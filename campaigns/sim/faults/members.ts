@@ -5,10 +5,12 @@ import type { Dice } from '../engine/dice.ts'
 import type { World } from '../world.ts'
 import type { Fault } from './fault.ts'
 
-/** While nodes are missing, somebody looks after it this often, in milliseconds. */
+/** The interval between repair attempts while nodes are missing, in milliseconds. */
 const REPAIR_MS = 200
 
-/** A leader that says that nobody is missing may have been replaced. It steps down within this time, in milliseconds. */
+/**
+ * A leader that reports no missing nodes may have been replaced. If so, it steps down within this many milliseconds.
+ */
 const STALE_MS = 3000
 
 function change(action: MemberAction, id: NodeId): MemberChangeRequest {
@@ -16,8 +18,8 @@ function change(action: MemberAction, id: NodeId): MemberChangeRequest {
 }
 
 /**
- * Asks the leader for changes. It refuses those that make no sense, or come too early. A leader of an older release does not
- * know such requests.
+ * Requests membership changes from the leader, which refuses those that are invalid or too early. A leader on an
+ * older release does not support these requests.
  */
 function ask(world: World, changes: readonly MemberChangeRequest[], force: boolean): void {
   const leader = world.leader === undefined ? undefined : world.node(world.leader)
@@ -28,7 +30,7 @@ function drawn(world: World, dice: Dice): MemberChangeRequest {
   return change(dice.pick(['remove', 'remove', 'learner', 'voter']), world.leaderOrAny(dice))
 }
 
-/** Nodes leave the cluster, come back as learners, and vote again. */
+/** Nodes leave the cluster, rejoin as learners, and become voters again. */
 const members: Fault<World> = {
   name: 'members',
   weight: 6,
@@ -41,7 +43,7 @@ const members: Fault<World> = {
   },
 }
 
-/** Some followers are learners for long enough to serve reads while other things go wrong. */
+/** Demotes some followers to learners for long enough to serve reads during other faults. */
 const learners: Fault<World> = {
   name: 'learners',
   weight: 4,
@@ -64,7 +66,11 @@ const learners: Fault<World> = {
   },
 }
 
-/** Makes all nodes voters again, except read replicas, step by step. @param wholeSince since when nobody has been missing */
+/**
+ * Gradually makes all nodes voters again, except read replicas.
+ *
+ * @param completeSince the time since which no node has been missing
+ */
 function repair(world: World, wholeSince?: number): void {
   const { leader } = world
   const listed = leader === undefined ? undefined : world.node(leader).replica?.memberChanges.list()

@@ -2,7 +2,7 @@ import type { Dice } from '../engine/dice.ts'
 import type { Link } from '../engine/network.ts'
 import type { Ending, Fault, FaultTarget } from './fault.ts'
 
-/** The links that this weather is over: all between nodes, or those of one node; sometimes those of clients. */
+/** Picks the links to degrade: all links between nodes, or those of one node, sometimes including client links. */
 function links(world: FaultTarget, dice: Dice): Link[] {
   const hosts = dice.chance(0.3) ? [...world.ids, ...world.clientNames] : world.ids
   const centre = dice.chance(0.5) ? undefined : world.leaderOrAny(dice)
@@ -38,7 +38,7 @@ function weather(
   }
 }
 
-/** Connections break, with or without what was on its way. */
+/** Resets connections. Frames in flight may or may not be lost. */
 const reset: Fault = {
   name: 'reset',
   weight: 3,

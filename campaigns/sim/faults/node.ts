@@ -20,7 +20,7 @@ function crash(name: string, weight: number, power: boolean): Fault {
   }
 }
 
-/** The process dies between one I/O step and the next, wherever that leaves it. */
+/** Crashes the process between two I/O steps, in whatever state that leaves it. */
 const crashAtIo: Fault = {
   name: 'crash-at-io',
   weight: 4,
@@ -33,7 +33,7 @@ const crashAtIo: Fault = {
   },
 }
 
-/** It dies while a checkpoint deletes rows of its state. */
+/** Crashes the process while a checkpoint is deleting state rows. */
 const crashInCleaning: Fault = {
   name: 'crash-in-cleaning',
   weight: 4,
@@ -50,7 +50,7 @@ const crashInCleaning: Fault = {
   },
 }
 
-/** Several nodes at once, often all of them. */
+/** Crashes several nodes simultaneously, often all of them. */
 const blackout: Fault = {
   name: 'crash-all',
   weight: 2,
@@ -66,7 +66,7 @@ const blackout: Fault = {
   },
 }
 
-/** A clean stop, as by SIGTERM, and a start. */
+/** A graceful shutdown, as with SIGTERM, followed by a restart. */
 const restart: Fault = {
   name: 'restart',
   weight: 2,
@@ -79,7 +79,7 @@ const restart: Fault = {
   },
 }
 
-/** Leadership is handed over, a few times in a row. */
+/** Transfers leadership, up to several times in a row. */
 const transfer: Fault = {
   name: 'transfer',
   weight: 4,
@@ -94,7 +94,7 @@ const transfer: Fault = {
   },
 }
 
-/** It stops for seconds and goes on with what it believed. */
+/** Pauses a node for seconds, after which it resumes with stale state. */
 const pause: Fault = {
   name: 'pause',
   weight: 4,

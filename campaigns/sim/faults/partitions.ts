@@ -4,7 +4,7 @@ import type { Ending, Fault, FaultTarget } from './fault.ts'
 
 type Cut = readonly [from: string, to: string]
 
-/** Blocks these links, each in its direction. Half the time what stands there is reset too. */
+/** Blocks these directed links. In 40% of cases, it also resets their connections. */
 function block(world: FaultTarget, dice: Dice, cuts: readonly Cut[]): Ending {
   const reset = dice.chance(0.4)
   for (const [from, to] of cuts) {
@@ -16,7 +16,7 @@ function block(world: FaultTarget, dice: Dice, cuts: readonly Cut[]): Ending {
   }
 }
 
-/** All links between two groups, both ways. */
+/** All links between two groups, in both directions. */
 function between(some: readonly string[], others: readonly string[]): Cut[] {
   return some.flatMap((one) =>
     others
@@ -43,7 +43,7 @@ function partition(
   }
 }
 
-/** The cluster falls into two groups; clients stay with one of them or reach both. */
+/** Splits the cluster into two groups. Clients can reach either one group or both. */
 const halves = partition('partition-halves', 3, 3, (world, dice) => {
   const nodes = dice.shuffled(world.ids)
   const size = 1 + dice.below(nodes.length - 1)
@@ -52,7 +52,7 @@ const halves = partition('partition-halves', 3, 3, (world, dice) => {
   return [...between(some, others), ...(dice.chance(0.5) ? between(clients, others) : [])]
 })
 
-/** One node hears the others and is not heard, or the other way round. */
+/** One node can receive but not send, or vice versa. */
 const oneWay = partition('partition-one-way', 2, 3, (world, dice) => {
   const target = world.anyNode(dice)
   const out = dice.chance(0.5)
@@ -66,7 +66,7 @@ const isolatedLeader = partition('isolated-leader', 3, 3, (world, dice) => {
   return [...between([leader], world.ids), ...clients]
 })
 
-/** One node reaches everybody, the others fall into two groups. */
+/** Splits the nodes into two groups, except for one node that can reach both. */
 const bridge = partition('bridge-node', 2, 3, (world, dice) => {
   const [, ...rest] = dice.shuffled(world.ids)
   const middle = Math.floor(rest.length / 2)
@@ -77,7 +77,7 @@ const clientCutOff = partition('client-cut-off', 1, 1, (world, dice) =>
   between([dice.pick(world.clientNames)], world.ids),
 )
 
-/** A link that comes and goes. */
+/** A link that repeatedly goes down and comes back up. */
 const flapping: Fault = {
   name: 'flapping-link',
   weight: 2,
@@ -104,7 +104,7 @@ const flapping: Fault = {
   },
 }
 
-/** The leader is cut off together with a node that has clients of its own, and keeps requesting read indexes. */
+/** Isolates the leader together with a node that has its own clients and keeps requesting read indexes. */
 export const STRANDED_READER: Fault<World> = {
   name: 'stranded-reader',
   weight: 3,

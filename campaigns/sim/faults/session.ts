@@ -1,7 +1,7 @@
 import type { World } from '../world.ts'
 import type { Fault } from './fault.ts'
 
-/** A client's session is closed while it is in use. */
+/** Closes a client's session while it is in use. */
 const closed: Fault<World> = {
   name: 'session-closed',
   weight: 2,
@@ -16,7 +16,7 @@ const closed: Fault<World> = {
   },
 }
 
-/** A client asks for nothing for a while: its session may expire meanwhile. */
+/** A client sends no requests for a while, so its session may expire. */
 const idle: Fault<World> = {
   name: 'idle-client',
   weight: 2,
@@ -29,7 +29,7 @@ const idle: Fault<World> = {
   },
 }
 
-/** A client's process stops for a while, and goes on with what it believed. */
+/** Pauses a client's process for a while, after which it resumes with stale state. */
 const paused: Fault<World> = {
   name: 'client-pause',
   weight: 2,

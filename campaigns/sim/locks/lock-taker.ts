@@ -9,15 +9,15 @@ import { LONGEST_TTL_MS } from '../workload/lease-holder.ts'
 import type { World } from '../world.ts'
 import type { Grant, WatchedLock } from './watched-lock.ts'
 
-/** While things go wrong, a lock is held for about this long, in milliseconds. */
+/** The mean time for which a lock is held while faults are active, in milliseconds. */
 const HOLD_MS = 1500
-/** Somebody who waits gives up after about this long then, in milliseconds. */
+/** The mean time after which a waiter gives up while faults are active, in milliseconds. */
 const PATIENCE_MS = 6000
 
-/** The time between two writes under a lock, in milliseconds. */
+/** The mean time between writes under a lock, in milliseconds. */
 const WRITE_EVERY_MS = 200
 
-/** All other errors mean that the library did something wrong. */
+/** Any other error indicates a bug in the library. */
 const EXCUSABLE: readonly ErrorCode[] = [
   'ABORTED',
   'OUTCOME_UNKNOWN',
@@ -28,8 +28,8 @@ const EXCUSABLE: readonly ErrorCode[] = [
 ]
 
 /**
- * Takes locks with the client library, one after the other, and writes under them. Then it lets go of them, or its process dies. It
- * tells each lock what it was told.
+ * Repeatedly acquires a lock with the client library and writes while holding it, then either releases it or crashes.
+ * It reports every result to the `WatchedLock`.
  */
 export class LockTaker {
   readonly name: string
@@ -37,7 +37,7 @@ export class LockTaker {
   readonly #dice: Dice
   #process: Process
   #client: BalsaClient
-  /** The locks that it has yet to get when all is well again. */
+  /** The locks that it still has to acquire after the faults have ended. */
   readonly #wanted = new Set<WatchedLock>()
   #isTakingTurns = false
   #over = false
@@ -62,7 +62,7 @@ export class LockTaker {
     this.#process.resume()
   }
 
-  /** Nothing goes wrong any more: takes each lock once more. */
+  /** Called when the faults have ended. Acquires each lock once more. */
   heal(): void {
     this.resume()
     if (!this.#process.alive) this.#restart()
@@ -73,17 +73,17 @@ export class LockTaker {
     }
   }
 
-  /** True once it has got all locks since nothing goes wrong any more, and let go of them. */
+  /** True once it has acquired and released every lock since the faults ended. */
   get isServed(): boolean {
     return !this.#isTakingTurns && this.#wanted.size === 0
   }
 
-  /** Lets go of everything. */
+  /** Releases everything. */
   end(): void {
     void this.#client.close()
   }
 
-  /** The process stops for a while. When it goes on, it has yet to hear that it has lost the lock. */
+  /** Pauses the process for a while. On resuming, it does not yet know whether it has lost the lock. */
   #stall(): Promise<void> {
     this.#count('pauses')
     this.pause()
@@ -104,7 +104,7 @@ export class LockTaker {
     this.begin()
   }
 
-  /** The process dies, and nobody takes leave of anybody. */
+  /** Kills the process without any cleanup. */
   #die(): void {
     this.#count('holders dead')
     this.#process.kill()
@@ -125,7 +125,7 @@ export class LockTaker {
     this.#wanted.delete(wanted)
   }
 
-  /** Waits for a lock, and works under it. False if it could not be had. */
+  /** Waits for a lock and does some work while holding it. Returns false if it could not be acquired. */
   async #take(wanted: WatchedLock): Promise<boolean> {
     const patience = new AbortController()
     const giveUp = (): void => {
@@ -166,7 +166,7 @@ export class LockTaker {
     if (code === 'ABORTED') lock.deposed(grant)
   }
 
-  /** Writes to Balsa. This counts only while the lock is held. */
+  /** Writes to Balsa, on the condition that the lock is still held. */
   async #write(lock: WatchedLock, grant: Grant): Promise<void> {
     const { key, token } = grant
     try {
@@ -184,7 +184,7 @@ export class LockTaker {
   async #letGo(lock: Lock): Promise<void> {
     if (!this.#world.isTroubled || this.#dice.chance(0.7)) return lock.release()
     this.#die()
-    // Nothing goes on in a dead process.
+    // Never resolves, because the process is dead.
     return this.#sleep(0)
   }
 

@@ -1,30 +1,30 @@
 import type { Process } from '../engine/process.ts'
 import type { LedgerChange } from '../ledger-types.ts'
 
-/** A lock as somebody has it who got it. */
+/** A lock as seen by a client that acquired it. */
 export interface Grant {
   readonly holder: string
   readonly process: Pick<Process, 'awake'>
-  /** The place in the queue. */
+  /** The holder's key in the queue. */
   readonly key: string
   readonly token: number
   readonly signal: Pick<AbortSignal, 'aborted' | 'reason'>
 }
 
 /**
- * A lock, and what must be true of those who get it. The ledger knows the queue, so it is known at every moment whose turn it is. Only
- * a process that is paused may count on the lock for longer than it has it: tokens are there to stop its writes.
+ * Checks the invariants of a lock and its holders. The ledger tracks the queue, so the rightful holder is always
+ * known. Only a paused process may rely on the lock after losing it, and fencing tokens must then block its writes.
  */
 export class WatchedLock {
   readonly name: string
-  /** The key that is written only under this lock, with a condition on the token. Its value is the token. */
+  /** A key that is written only under this lock, conditional on the token. Its value is the token. */
   readonly guarded: string
   readonly #broken: (what: string) => void
-  /** The create revisions of the places in the queue, the first one first. */
+  /** The create revision of each key in the queue, in queue order. */
   readonly #queue = new Map<string, number>()
-  /** All who may still count on it. */
+  /** All grants that a holder may still rely on. */
   readonly #grants = new Set<Grant>()
-  /** The greatest token that a store outside of Balsa has seen. */
+  /** The highest token that an external store has seen. */
   #greatest = 0
 
   constructor(name: string, broken: (rule: string, what: string) => void) {
@@ -42,7 +42,7 @@ export class WatchedLock {
     for (const grant of this.#grants) this.#checkTurn(grant)
   }
 
-  /** Somebody was told to have the lock. */
+  /** A client was notified that it holds the lock. */
   granted(grant: Grant): void {
     for (const other of this.#grants) {
       if (other.signal.aborted) this.#grants.delete(other)
@@ -53,17 +53,17 @@ export class WatchedLock {
     this.#checkTurn(grant)
   }
 
-  /** A holder was told that somebody has deleted its place. */
+  /** A holder was notified that its queue key was deleted. */
   deposed(grant: Grant): void {
     if (this.#queue.has(grant.key)) this.#broken(`${nameOf(grant)} lost it, but its queue key still exists`)
   }
 
-  /** A write of a holder to Balsa was answered. It is refused if the holder no longer has the lock. */
+  /** A holder's write to Balsa completed. It is refused if the holder no longer has the lock. */
   answered(grant: Grant, succeeded: boolean): void {
     if (!succeeded && countsOnIt(grant)) this.#broken(`a write by ${nameOf(grant)} was refused`)
   }
 
-  /** Writes to a store outside of Balsa, which refuses all tokens that are lower than the greatest that it has seen. */
+  /** Writes to an external store, which rejects any token lower than the highest it has seen. */
   writeOutside(grant: Grant): void {
     if (grant.token >= this.#greatest) this.#greatest = grant.token
     else if (countsOnIt(grant))

@@ -10,17 +10,17 @@ import { libraryIn } from '../workload/library.ts'
 import type { Cluster } from './cluster.ts'
 import type { RecoveryWorld } from './world.ts'
 
-/** The keys that a standby by prefix copies. */
+/** The prefix that a partial standby copies. */
 export const PREFIX = 'a/'
 
 const KEYS = ['a/1', 'a/2', 'a/3', 'b/1', 'b/2']
 
-/** Names that lead to the primary, or sometimes to another cluster, as stale DNS does. */
+/** Names that resolve to the primary or, like stale DNS records, sometimes to another cluster. */
 const ENDPOINTS = ['service1', 'service2', 'service3']
 
 const HOUR_MS = 3_600_000
 
-/** A program that uses the real client library, and keeps running when its cluster is replaced. */
+/** A program that uses the real client library and keeps running when its cluster is replaced. */
 export class Application {
   readonly name: string
   /** The cluster that it was started for. */
@@ -47,13 +47,14 @@ export class Application {
     for (let i = 0; i < 2; i++) this.#work(2000 / world.plan.rate).catch((error) => world.threw(error))
   }
 
-  /** Ends it without releasing its leases. */
+  /** Kills the application without releasing its leases. */
   kill(): void {
     const { applications, network } = this.#world
     applications.splice(applications.indexOf(this), 1)
     this.#process.kill()
     network.died(this.#process, false)
-    // Nothing leaves a dead process. But Node keeps the signals of held locks until they abort, and with them the whole run.
+    // A dead process sends nothing. But Node retains the signals of held locks until they abort, which would keep the
+    // whole run in memory.
     void this.#client.close()
   }
 
@@ -84,7 +85,7 @@ export class Application {
 
   async #next(): Promise<unknown> {
     const [client, dice] = [this.#client, this.#dice]
-    // A standby has only its users and its compaction to itself.
+    // The only writes that a standby accepts are access control changes and compactions.
     const isStandby = !this.#hasWritten && this.home !== this.#world.primary
     if (this.home !== this.#world.primary && dice.chance(0.6)) return undefined
     const kind = dice.below(isStandby ? 5 : 24)

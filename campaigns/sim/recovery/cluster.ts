@@ -12,7 +12,7 @@ import { RecoveryNode } from './node.ts'
 import type { RecoveryPlan } from './plan.ts'
 import type { RecoveryWorld } from './world.ts'
 
-/** A cluster right after an entry. */
+/** The state of a cluster right after an entry is applied. */
 export interface Step {
   readonly index: number
   readonly state: State
@@ -30,13 +30,13 @@ export interface ClusterSetup {
   readonly name?: string
   /** Default: all machines of the site. */
   readonly ids?: readonly NodeId[]
-  /** Some nodes may run the previous release at first. */
+  /** If true, some nodes may start on the previous release. */
   readonly mayBeOld?: boolean
   /** Called with the state that the first node loads, before it is recorded. */
   readonly began?: (machine: StateMachine) => void
 }
 
-/** One cluster, from its founding or restore until its machines are wiped. */
+/** One cluster, from its creation or restore until its machines are wiped. */
 export class Cluster implements FaultTarget, NodeHost {
   readonly world: RecoveryWorld
   readonly events: Events
@@ -50,9 +50,9 @@ export class Cluster implements FaultTarget, NodeHost {
   readonly ids: readonly NodeId[]
   readonly nodes: readonly RecoveryNode[]
   readonly history = new History()
-  /** The clusters whose data it has taken over. */
+  /** The clusters whose data it inherited. */
   readonly parents = new Set<Cluster>()
-  /** After the newest entry that any node has applied. */
+  /** The state after the latest entry that any node has applied. */
   step: Step | undefined
   /** The revision and the time at which it got its identity. */
   identifiedAt = Infinity
@@ -84,7 +84,7 @@ export class Cluster implements FaultTarget, NodeHost {
     this.nodes = ids.map((id) => new RecoveryNode(this, id))
   }
 
-  /** Starts the nodes, in place of any cluster at its site. */
+  /** Starts the nodes, replacing any cluster at the same site. */
   start(): this {
     this.world.clusterAt(this.site)?.destroy()
     this.isRunning = true
@@ -93,14 +93,14 @@ export class Cluster implements FaultTarget, NodeHost {
     return this
   }
 
-  /** Cuts the power for good. */
+  /** Powers off the cluster permanently. */
   destroy(): void {
     if (this.isRunning) this.trace.note('operator', () => `${this.label} is lost`)
     this.isRunning = false
     for (const node of this.nodes) node.crash(true)
   }
 
-  /** True if it is the other cluster, or continues it. */
+  /** True if this is the other cluster or one of its successors. */
   descendsFrom(other: Cluster): boolean {
     // A standby may follow a cluster that was restored from its own backup.
     const ancestors = new Set<Cluster>([this])
@@ -117,7 +117,7 @@ export class Cluster implements FaultTarget, NodeHost {
     return [...this.world.applications.map(({ name }) => name), ...others.flatMap(({ ids }) => ids)]
   }
 
-  /** The leader of the newest term, if one is up. */
+  /** The leader with the highest term, if one is up. */
   get leader(): RecoveryNode | undefined {
     const leaders = this.nodes.filter(({ replica }) => replica?.status.role === 'leader')
     return leaders.sort((a, b) => b.replica!.status.term - a.replica!.status.term)[0]
@@ -185,7 +185,7 @@ function describe({
 function stepOf(machine: StateMachine, before?: Step): Step {
   const { applied, mirroring, compactedRevision, featureLevel } = machine
   const isIdentified = machine.lineage.identity !== undefined
-  // Reading the keys takes time, and only a standby's copy can change them without a new revision.
+  // Reading the keys is slow, and only a standby's full copy can change them without a new revision.
   const isSame = before?.state.revision === machine.revision && before.mirroring.following === undefined
   return {
     index: applied.index,

@@ -3,7 +3,7 @@ import type { KeyEntry, StateMachine } from '../../../src/kv/types.ts'
 import { NO_BYTES } from '../../../src/wire/protobuf.ts'
 import { WHOLE_RANGE } from '../../../src/wire/range.ts'
 
-/** A key as the model keeps it. */
+/** A key as stored in the model. */
 export interface Key {
   readonly name: string
   readonly value: string
@@ -13,24 +13,26 @@ export interface Key {
   readonly lease: bigint
 }
 
-/** What a restore has to bring back. */
+/** The state that a restore must reproduce. */
 export interface State {
   readonly revision: number
   readonly keys: readonly Key[]
-  /** The TTL by lease id. Undefined if the model does not know the leases at this revision. */
+  /** TTLs by lease ID. Undefined if the model does not know the leases at this revision. */
   readonly leases: ReadonlyMap<bigint, number> | undefined
   /** Users and roles, as text. */
   readonly rights: string
-  /** Set if a standby got here by a replay, which may have passed several revisions of this history. */
+  /**
+   * Set if a standby reached this state by a replay, which may have covered several revisions of the given history.
+   */
   readonly replayed?: { readonly from: History; readonly prefix: string } | undefined
 }
 
 /**
- * The states that one cluster really had, read from its live state machines after each entry. Archives, standbys and restores
- * are compared with it, and it shares no code with them.
+ * The states that one cluster actually had, read from its live state machines after each entry. Archives, standbys
+ * and restores are checked against it, and it shares no code with them.
  */
 export class History {
-  /** Oldest first. A revision has several if leases or users changed. */
+  /** Oldest first. A revision has several states if leases or users changed. */
   readonly states: State[] = []
   /** The history that this one continues, up to a revision. */
   inherited: { readonly from: History; readonly upTo: number } | undefined
@@ -59,14 +61,14 @@ export class History {
     ]
   }
 
-  /** True if these were its keys with a prefix at that revision. */
+  /** True if the state's keys match this history's keys with the prefix at that revision. */
   has({ revision, keys }: State, prefix: string): boolean {
     const [own] = this.at(revision)
     return own !== undefined && keysText(within(own.keys, prefix)) === keysText(keys)
   }
 
   /**
-   * Describes how a state differs from those at a revision; undefined if it is one of them.
+   * Describes how a state differs from the states at a revision. Returns undefined if it matches one of them.
    *
    * @param mustBeLast accepts only the state right before the next revision
    */
@@ -77,7 +79,11 @@ export class History {
   }
 }
 
-/** Reads the present state. @param keys its keys, if they are known */
+/**
+ * Reads the current state.
+ *
+ * @param keys its keys, if already known
+ */
 export function stateOf(machine: StateMachine, keys?: readonly Key[]): State {
   const { enabled, users, roles } = machine.rights.table
   return {
@@ -94,7 +100,7 @@ export function stateOf(machine: StateMachine, keys?: readonly Key[]): State {
   }
 }
 
-/** Reads the keys of an earlier revision; undefined if it is compacted. */
+/** Reads the keys at an earlier revision. Returns undefined if it has been compacted. */
 export function pastStateOf(machine: StateMachine, revision: number): State | undefined {
   const read = machine.readRange({ ...WHOLE_RANGE, from: NO_BYTES, to: undefined }, revision, 2 ** 20)
   let found
@@ -103,7 +109,7 @@ export function pastStateOf(machine: StateMachine, revision: number): State | un
   return { revision, keys: [...found.entries].map(keyOf), leases: undefined, rights: 'unknown' }
 }
 
-/** Describes how a state differs from the expected one, apart from its revision. */
+/** Describes how a state differs from the expected one, ignoring the revision. */
 export function differenceOf(found: State, expected: State): string | undefined {
   const parts = [
     ['keys', keysText(found.keys), keysText(expected.keys)],
@@ -119,7 +125,7 @@ export function within(keys: readonly Key[], prefix: string): Key[] {
   return keys.filter(({ name }) => name.startsWith(prefix))
 }
 
-/** Equal for equal keys. */
+/** A string form for comparing lists of keys. */
 export function keysText(keys: readonly Key[]): string {
   return keys.map(({ text }) => text).join(', ')
 }

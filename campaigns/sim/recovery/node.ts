@@ -15,7 +15,7 @@ import type { Cluster } from './cluster.ts'
 import { openSource } from './source.ts'
 import { NO_COMPRESSION } from './target.ts'
 
-/** The parts of a running node that an operator's commands reach. */
+/** The components of a running node that operator commands use. */
 export interface Services {
   readonly process: Process
   readonly replica: Replica
@@ -24,7 +24,7 @@ export interface Services {
   readonly standby: Standby
 }
 
-/** A node with the archive and the standby, wired as in `src/server/node.ts`. */
+/** A node with archive and standby support, wired as in `src/server/node.ts`. */
 export class RecoveryNode extends SimulatedNode {
   readonly #cluster: Cluster
   readonly #dice: Dice
@@ -33,13 +33,13 @@ export class RecoveryNode extends SimulatedNode {
   #services: Services | undefined
 
   constructor(cluster: Cluster, id: NodeId) {
-    // Passwords are hashed on other threads, so everyone is root.
+    // Password hashing runs on other threads, so every caller is treated as root.
     super(cluster, id, { clusterName: cluster.name, oldLevel: Level.EtcdRules, user: ROOT })
     this.#cluster = cluster
     this.#dice = Dice.of(cluster.plan.seed, `services ${id}`)
   }
 
-  /** Undefined while it is down. */
+  /** Undefined while the node is down. */
   get services(): Services | undefined {
     return this.up ? this.#services : undefined
   }

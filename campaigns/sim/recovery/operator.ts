@@ -19,12 +19,12 @@ import { SITES } from './plan.ts'
 import { LOCATION, NO_COMPRESSION } from './target.ts'
 import type { RecoveryWorld } from './world.ts'
 
-/** A backup, or a moment of an archive. */
+/** A backup, or a restore point in an archive. */
 interface Origin {
   readonly kind: string
   readonly cluster: Cluster
   readonly revision: number
-  /** The end of the archive. */
+  /** The last revision of the archive. */
   readonly reached?: number | undefined
   /** See `History.mismatch`. */
   readonly mustBeLast: boolean
@@ -39,16 +39,16 @@ interface Images {
   readonly disks: readonly DiskImage[]
 }
 
-/** A command is repeated after this time without a response, in milliseconds. */
+/** A command is retried after this many milliseconds without a response. */
 const COMMAND_MS = 2000
 
-/** Someone who keeps setting up standbys, failing over and restoring, with one move after the other. */
+/** A simulated operator that keeps setting up standbys, failing over and restoring, one action at a time. */
 export class Operator {
   readonly process: Process
   readonly #world: RecoveryWorld
   readonly #dice: Dice
   #standby: Cluster | undefined
-  /** The site that the last promotion has left. */
+  /** The site of the primary before the last promotion. */
   #failedOverFrom: string | undefined
   #backup: Origin | undefined
   #restored: { readonly origin: Origin; readonly site: string } | undefined
@@ -60,7 +60,7 @@ export class Operator {
     this.#dice = Dice.of(world.plan.seed, 'operator')
   }
 
-  /** Resolves once the faults have ended, and the last move is complete. */
+  /** Resolves once the faults have ended and the last action is complete. */
   async work(): Promise<void> {
     const dice = this.#dice
     this.#switchTo(this.#start(new Cluster(this.#world, { site: SITES[0]!, mayBeOld: true })))
@@ -73,7 +73,7 @@ export class Operator {
     }
   }
 
-  /** The possible moves, with their weights. */
+  /** The possible actions, with their weights. */
   #moves(): [weight: number | false, move: () => unknown][] {
     const { primary } = this.#world
     const standby = this.#standby?.step
@@ -141,7 +141,7 @@ export class Operator {
   async #promote(): Promise<void> {
     const standby = this.#standby!
     const { primary, lineages } = this.#world
-    // Its first copy is under way.
+    // Its initial copy is still in progress.
     if (standby.revision === 1) return
     this.#did('promote', standby)
     if (this.#dice.chance(0.4)) primary.destroy()
@@ -193,7 +193,7 @@ export class Operator {
       await this.#restore(origin, this.#dice.pick([primary.site, ...this.#freeSites()]))
   }
 
-  /** Restores each node by itself, as `balsa restore --node` does. */
+  /** Restores each node separately, as `balsa restore --node` does. */
   async #restore(origin: Origin, site: string): Promise<void> {
     if (site === this.#standby?.site) return
     const { revision, mustBeLast } = origin
@@ -234,7 +234,7 @@ export class Operator {
       if (lastRevision < revision) cluster.broken('restores', `revisions after ${lastRevision} were lost`)
       if (mirroring?.archive !== undefined && machine.mirroring.archive === undefined)
         cluster.broken('archives', 'forced recovery turned off archiving')
-      // The survivor's log may end with entries that were never committed, and so never recorded.
+      // The survivor's log may end with entries that were never committed, and so were never recorded.
       const passed = machine.lineage.ordinal(lastRevision) - machine.lineage.ordinal(revision)
       for (let i = passed - 1; i >= 0; i--) {
         const state = pastStateOf(
@@ -281,7 +281,7 @@ export class Operator {
     }
   }
 
-  // ---- sources that go back ----
+  // ---- sources that roll back ----
 
   #foundAgain(): void {
     const { site, name } = this.#world.primary
@@ -296,7 +296,7 @@ export class Operator {
     this.#images = { cluster, step: cluster.step!, states: cluster.history.states.length, disks }
   }
 
-  /** Puts older images on all disks, like a restore of etcd without `--bump-revision`. */
+  /** Restores older images to all disks, like an etcd restore without `--bump-revision`. */
   #rewind(): void {
     const { cluster: old, step, states, disks } = this.#images!
     const cluster = new Cluster(this.#world, { site: old.site })
@@ -310,7 +310,7 @@ export class Operator {
     this.#goBack(cluster)
   }
 
-  /** Often the new source passes the standby's revision before the standby has seen it behind. */
+  /** Often makes the new source pass the standby's revision before the standby notices that it was behind. */
   #goBack(cluster: Cluster): void {
     const behind = (this.#standby?.revision ?? 0) - cluster.revision
     this.#switchTo(this.#start(cluster))
@@ -340,7 +340,7 @@ export class Operator {
     if (old?.isRunning) world.events.after(this.#dice.between(1000, 12_000), () => old.destroy())
     const older = world.applications.filter(({ home }) => home !== cluster && home !== this.#standby)
     for (const application of this.#dice.shuffled(older).slice(1)) application.kill()
-    // Otherwise they would stay with the old primary for as long as it responds.
+    // Otherwise they would stay connected to the old primary for as long as it responds.
     for (const id of old?.isRunning ? old.ids : []) {
       for (const { name } of older) {
         world.network.block(name, id)
@@ -361,7 +361,7 @@ export class Operator {
     )
   }
 
-  /** Repeats a command until it has taken effect, or the cluster is lost. */
+  /** Retries a command until it takes effect or the cluster is lost. */
   async #insist(
     cluster: Cluster,
     command: (node: Services) => Promise<unknown>,
@@ -374,7 +374,7 @@ export class Operator {
     }
   }
 
-  /** Runs a command at the leader, if there is one. It may fail, or take effect after this has resolved. */
+  /** Runs a command on the leader, if there is one. It may fail, or take effect after this has resolved. */
   #ask(cluster: Cluster, command: (node: Services) => Promise<unknown>): Promise<void> {
     return new Promise((resolve) => {
       const node = cluster.leader?.services

@@ -6,7 +6,9 @@ import { faultsOf, type Plan, type PlannedFault, planOf, type PlanOptions } from
 import type { Cluster } from './cluster.ts'
 import { LAGGING_SUCCESSOR, TARGET_FAULTS } from './target.ts'
 
-/** The places where clusters run. A cluster replaces the previous one at its site, with the same members and addresses. */
+/**
+ * The sites where clusters run. A cluster replaces the previous one at its site, with the same members and addresses.
+ */
 export const SITES: readonly string[] = Object.freeze(['east', 'west', 'north'])
 
 const FAULTS: readonly Fault<Cluster>[] = Object.freeze([...MACHINE_FAULTS, ...TARGET_FAULTS])
@@ -18,24 +20,24 @@ export const DEFAULT_RECOVERY: PlanOptions = Object.freeze({
   faults: FAULTS.map(({ name }) => name),
 })
 
-/** What a seed decides before a recovery run begins. The operator chooses its moves during the run. */
+/** What the seed determines before a recovery run starts. The operator chooses its actions during the run. */
 export interface RecoveryPlan extends Omit<Plan, 'faults'> {
   readonly faults: readonly PlannedFault<Cluster>[]
   /** The number of nodes at each site. */
   readonly sizes: ReadonlyMap<string, number>
-  /** The time of day at the start, in milliseconds since 1970. */
+  /** The wall-clock time at the start, in milliseconds since the Unix epoch. */
   readonly epochMs: number
   /** Client operations per simulated second, for each application. */
   readonly rate: number
   readonly lagMs: number
   readonly keepMs: number
-  /** The first site stands in for etcd: it proves no identity, and can be rewound. */
+  /** If true, the first site stands in for etcd: it cannot prove its identity, and can be rewound. */
   readonly isEtcd: boolean
-  /** Until this time, founded clusters get nodes of the previous release. */
+  /** Clusters created before this time include nodes on the previous release. */
   readonly oldUntilMs: number
 }
 
-/** The plan for a seed. */
+/** Derives the plan from a seed. */
 export function recoveryPlanOf(seed: number, options: PlanOptions): RecoveryPlan {
   const dice = Dice.of(seed, 'recovery')
   const { troubleMs = 14_000, only } = options
@@ -48,7 +50,7 @@ export function recoveryPlanOf(seed: number, options: PlanOptions): RecoveryPlan
     nodes,
     sizes,
     faults: faults.filter(({ number }) => only?.includes(number) ?? true),
-    // Heartbeats and ticks would otherwise take most of the time.
+    // Heartbeats and ticks would otherwise dominate the run time.
     heartbeatMs: 250,
     electionMs: 750,
     checkpointIntervalMs: dice.pick([500, 2000, 5000]),
@@ -60,7 +62,7 @@ export function recoveryPlanOf(seed: number, options: PlanOptions): RecoveryPlan
       historyMs: dice.pick([1, 3000]),
       maxHistoryBytes: dice.pick([2048, 1024 * 1024, 1024 * 1024]),
     },
-    // Segments are merged once their minute or hour has passed, so one ends during the run.
+    // Segments are merged once their minute or hour has passed, so make one end during the run.
     epochMs: Date.UTC(2026, 5, 1, 12, dice.below(2)) - dice.below(troubleMs),
     rate: options.rate ?? 5,
     lagMs: dice.pick([200, 400, 1000]),

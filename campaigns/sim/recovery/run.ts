@@ -6,19 +6,22 @@ import { Operator } from './operator.ts'
 import type { RecoveryPlan } from './plan.ts'
 import { RecoveryWorld } from './world.ts'
 
-/** The interval at which a moment of each running archive is rebuilt, in milliseconds. */
+/** The interval at which a restore point of each active archive is rebuilt, in milliseconds. */
 const CHECK_MS = 3000
 
-/** Once the faults have ended, the operator and then the copies each have this long, in milliseconds. */
+/**
+ * After the faults end, the time allowed for the operator to finish, and again for archives and standbys to catch up,
+ * in milliseconds.
+ */
 const RECOVERY_MS = 40_000
 
-/** Runs a recovery plan to its end, or to the first rule that is broken. */
+/** Runs a recovery plan to completion or to the first violation. */
 export function runRecovery(plan: RecoveryPlan, write?: (line: TraceLine) => void): Promise<RunResult> {
   return outsidePromises(() => {
     const began = performance.now()
     const world = new RecoveryWorld(plan, write)
     const operator = new Operator(world)
-    /** Starts a task, and returns a function that tells whether it has ended. */
+    /** Starts a task and returns a function that reports whether it has finished. */
     const begin = (task: Promise<void>): (() => boolean) => {
       let isDone = false
       task.then(
@@ -52,7 +55,7 @@ export function runRecovery(plan: RecoveryPlan, write?: (line: TraceLine) => voi
   })
 }
 
-/** With no more writes, every archive and standby reaches the present. */
+/** Once writes stop, every archive and standby must catch up. */
 async function expectCopies(world: RecoveryWorld, { process }: Operator): Promise<void> {
   const { archives, events, standbys } = world
   const lagOf = async (cluster: Cluster): Promise<string | undefined> => {
@@ -86,7 +89,7 @@ function resultOf(world: RecoveryWorld, realMs: number): RunResult {
   }
 }
 
-/** What only the simulation of a single cluster counts. */
+/** Counters that only the single-cluster simulation uses. */
 const NOT_COUNTED = Object.freeze({
   ...{ outcomes: {}, cleaning: {}, watches: {}, turns: {}, fastWrites: {}, requests: {}, transitions: {} },
   ...{ leaders: 0, committed: 0, checks: 0, history: [] },

@@ -23,7 +23,7 @@ export function openSource(
     )
   if (!world.isEtcd(site)) return open(network.dialer.bind(network))
 
-  // Unlike the client library, a source for etcd never reconnects: it fails, and the standby opens another.
+  // Unlike the client library, an etcd source never reconnects: it fails, and the standby opens a new one.
   const cluster = world.clusterAt(site)
   const fail = (): void => process.clock.soon(() => void source.close())
   const source = open((...settings): Dial => (address, path, listener) => {
@@ -45,7 +45,7 @@ export function openSource(
   return withoutProof(source)
 }
 
-/** Hides what etcd cannot tell: the identity of the cluster, and the TTLs of past changes. */
+/** Hides what etcd cannot report: the cluster's identity, and the TTLs of past changes. */
 function withoutProof(source: Source): Source {
   return {
     async head() {

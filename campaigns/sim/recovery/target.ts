@@ -14,7 +14,7 @@ import type { Fault } from '../faults/fault.ts'
 import type { Cluster } from './cluster.ts'
 import type { RecoveryWorld } from './world.ts'
 
-/** Where all clusters archive. Nothing connects to it. */
+/** The archive location of all clusters. No real connection is made to it. */
 export const LOCATION = 's3://simulated/archive'
 
 async function* unchanged(content: Content): AsyncGenerator<Uint8Array> {
@@ -29,7 +29,7 @@ export const NO_COMPRESSION: Compression = Object.freeze({
   gunzip: unchanged,
 })
 
-/** Something that is wrong with the target, for one host or for all. */
+/** A failure of the target that affects one host or all hosts. */
 interface Outage {
   readonly kind: 'away' | 'slow' | 'loses-acks'
   readonly host: string | undefined
@@ -47,7 +47,7 @@ export class Target {
     this.#dice = dice
   }
 
-  /** The bucket as a process reaches it. */
+  /** Opens the bucket for a process. */
   open(process: Process, signal?: AbortSignal): ObjectStore {
     return new MemoryStore(this.#objects, (what, work) => {
       signal?.throwIfAborted()
@@ -55,7 +55,7 @@ export class Target {
     })
   }
 
-  /** A copy of one folder as it is now. Reading it takes no time. */
+  /** A copy of one archive directory's current contents. Reading it takes no virtual time. */
   archive(folder: string): Archive {
     const store = new MemoryStore(new Map(this.#objects), async (_what, work) => work())
     return new Archive(store, folder, { compression: NO_COMPRESSION })
@@ -84,7 +84,7 @@ export class Target {
   }
 }
 
-/** Carries out a request at the bucket. */
+/** Executes a request against the bucket. */
 type Send = <T>(what: string, work: () => T) => Promise<T>
 
 class MemoryStore implements ObjectStore {
@@ -141,7 +141,7 @@ function outage(kind: Outage['kind'], weight: number): Fault<Cluster> {
   }
 }
 
-/** The faults of the archive's target. */
+/** Faults that affect the archive target. */
 export const TARGET_FAULTS: readonly Fault<Cluster>[] = [
   outage('away', 14),
   outage('slow', 8),
@@ -149,8 +149,8 @@ export const TARGET_FAULTS: readonly Fault<Cluster>[] = [
 ]
 
 /**
- * While the target is away, a follower misses some entries, catches up and takes over. Chance rarely combines these, and this takes
- * most of a run, so it is used only if `--faults` names it.
+ * While the target is unreachable, a follower misses some entries, catches up, and becomes leader. This combination
+ * rarely occurs by chance and takes up most of a run, so it is used only if `--faults` names it.
  */
 export const LAGGING_SUCCESSOR: Fault<Cluster> = {
   name: 'lagging-successor',

@@ -19,11 +19,11 @@ export class RecoveryWorld extends Stage {
   readonly archives: ArchiveChecks
   readonly standbys = new StandbyChecks(this)
   readonly lineages = new LineageChecks(this)
-  /** All that there ever were, oldest first. */
+  /** Every cluster that ever existed, oldest first. */
   readonly clusters: Cluster[] = []
-  /** Those that are running. */
+  /** The running applications. */
   readonly applications: Application[] = []
-  /** How often each thing was exercised. */
+  /** How often each case was exercised. */
   readonly counts = new Map<string, number>()
   /** The cluster that applications are meant to use. */
   primary!: Cluster
@@ -48,7 +48,7 @@ export class RecoveryWorld extends Stage {
     return this.running.find((cluster) => cluster.site === site)
   }
 
-  /** The machines of a site. Their names are also their node ids. */
+  /** The machines at a site. Their names are also their node IDs. */
   idsAt(site: string): NodeId[] {
     return Array.from({ length: this.plan.sizes.get(site)! }, (_, i) => `${site}${i + 1}`)
   }

@@ -2,22 +2,21 @@ import type { Clock } from '../../../src/clock.ts'
 import type { Dice } from '../engine/dice.ts'
 
 /**
- * Operations that come up by themselves, at random moments: not when those before have been answered, as it would
- * be if whoever is answered asked the next thing. So a cluster in trouble meets as much to do as a healthy one, and
- * what came up meanwhile is waiting when the trouble is over.
+ * An open-loop workload: operations arrive at random times, whether or not earlier ones have completed. A struggling
+ * cluster therefore gets as much load as a healthy one, and faces a backlog when it recovers.
  */
 export class Arrivals {
   readonly #clock: Clock
   readonly #gapMs: number
   readonly #dice: Dice
-  /** When the next one comes up. */
+  /** When the next operation arrives. */
   #due: number
-  /** How many have come up that nobody has taken. */
+  /** The number of operations that have arrived but have not been picked up. */
   #waiting = 0
-  /** Who waits for one, in order. */
+  /** The workers waiting for an operation, in order. */
   readonly #takers: (() => void)[] = []
 
-  /** @param rate how many a second, on average */
+  /** @param rate the mean number of operations per second */
   constructor(clock: Clock, rate: number, dice: Dice) {
     this.#clock = clock
     this.#gapMs = 1000 / rate
@@ -26,7 +25,7 @@ export class Arrivals {
     this.#arm()
   }
 
-  /** Ends when there is an operation for the caller to do. */
+  /** Resolves when there is an operation for the caller to run. */
   next(): Promise<void> {
     if (this.#waiting > 0) {
       this.#waiting--
@@ -35,7 +34,7 @@ export class Arrivals {
     return new Promise((resolve) => this.#takers.push(resolve))
   }
 
-  /** From the moment when the last one was due: nothing is left out where a pause delayed it. */
+  /** Schedules relative to the previous due time, so that no arrivals are skipped after a pause. */
   #arm(): void {
     this.#due += this.#dice.exponential(this.#gapMs)
     this.#clock.after(Math.max(0, this.#due - this.#clock.now()), () => {

@@ -6,9 +6,9 @@ import { Arrivals } from './arrivals.ts'
 import { libraryIn } from './library.ts'
 import { ask, isFast, type Asked, type Condition, type Outcome } from './operation.ts'
 
-/** An operation as a client saw it. Times in milliseconds of virtual time. */
+/** An operation as observed by a client. Times are in milliseconds of virtual time. */
 export interface Recorded {
-  /** Who asked. After an operation whose end it does not know, a worker is somebody else. */
+  /** The logical process that sent it. A worker becomes a new process after an operation with an unknown outcome. */
   readonly process: string
   readonly asked: Asked
   readonly outcome: Outcome
@@ -16,22 +16,22 @@ export interface Recorded {
   readonly ended: number
 }
 
-/** How much longer than its deadline an operation may take: the timers of the library are coarse. */
+/** How far an operation may overrun its deadline, since the library's timers are coarse. */
 const DEADLINE_SLACK_MS = 250
 
-/** The part of the writes that are fast, of those that can be. */
+/** The fraction of eligible writes that are sent as fast writes. */
 const FAST_SHARE = 0.6
 
-/** A scan has fewer pages than that. */
+/** An upper bound on the number of pages in a scan. */
 const SCAN_PAGES = 500
 
-/** A client of the cluster: the real library, used by a few workers that each ask one thing at a time. */
+/** A client of the cluster: the real library, shared by a few workers that each send one request at a time. */
 export class SimulatedClient {
   readonly name: string
   readonly process: Process
   readonly #world: World
   readonly #client: BalsaClient
-  /** What each key was seen to hold last, and since which revision: for conditions that have a chance. */
+  /** The last value and revision seen for each key, used to build conditions that are likely to hold. */
   readonly #known = new Map<string, { value: string; revision: number }>()
   /** Keys that are put once and deleted once, oldest first. */
   readonly #passing: string[] = []
@@ -62,12 +62,12 @@ export class SimulatedClient {
     for (let i = 0; i < this.#world.plan.workers; i++) void this.#work(`${this.name}.${i}`)
   }
 
-  /** Asks nothing more. What is under way ends. */
+  /** Stops sending requests. Those in progress run to completion. */
   end(): void {
     this.#over = true
   }
 
-  /** Whether nothing is under way. */
+  /** True if no operation is in progress. */
   get idle(): boolean {
     return this.#working === 0
   }
@@ -97,7 +97,7 @@ export class SimulatedClient {
     this.goOn()
   }
 
-  /** One operation, outside of the workload. */
+  /** Runs one operation outside the workload. */
   probe(asked: Asked): Promise<Outcome> {
     return ask(this.#client, asked)
   }
@@ -120,7 +120,7 @@ export class SimulatedClient {
       const ended = events.now
       const took = ended - began - (this.#pausedMs - pausedBefore)
       this.#world.ended({ process: `${name}/${life}`, asked, outcome, began, ended }, before)
-      // Each page of a scan has the time of an operation.
+      // Each page of a scan gets the full operation timeout.
       const mostMs = (plan.timeoutMs + DEADLINE_SLACK_MS) * (asked.type === 'scan' ? SCAN_PAGES : 1)
       if (took > mostMs) {
         this.#world.broken('operations end', `${name}: ${asked.type} took ${Math.round(took)} ms`)
@@ -159,7 +159,7 @@ export class SimulatedClient {
     if (roll < 45) return { type: 'delete', key }
     if (roll < 60) return { type: 'cas', key, expected: this.#condition(dice, key), value }
     if (roll < 64) {
-      // All keys of a worker, or some of them.
+      // All of a worker's keys, or some of them.
       const prefix = `passing ${this.name}.${dice.below(3)}-${dice.below(9) || ''}`
       return { type: 'transaction', key, expected: this.#condition(dice, key), value, prefix }
     }
@@ -223,9 +223,9 @@ export class SimulatedClient {
 }
 
 /**
- * Puts a key that nobody has used before, or deletes one of those for good. So there is always something to forget.
+ * Puts a new key, or permanently deletes an earlier one, so that there is always something to clean up.
  *
- * @param passing those of this client's keys that it has not deleted yet, oldest first
+ * @param transientKeys this client's keys that it has not deleted yet, oldest first
  */
 export function pass(passing: string[], dice: Dice, value: string): Asked {
   if (passing.length > 0 && dice.chance(0.5)) return { type: 'delete', key: passing.shift()! }

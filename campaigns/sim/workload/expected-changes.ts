@@ -2,25 +2,25 @@ import type { Change } from '../../../src/client/results.ts'
 import type { Ledger } from '../ledger.ts'
 import type { LedgerChange } from '../ledger-types.ts'
 
-/** What is watched: a key, or all keys with a prefix. */
+/** The target of a watch: a key, or all keys with a prefix. */
 export type Watched = { readonly key: string } | { readonly prefix: string }
 
-/** The changes that a watch has to deliver, one after the other, as the ledger has them. */
+/** The changes that a watch must deliver, in order, according to the ledger. */
 export class ExpectedChanges {
   readonly #ledger: Ledger
   readonly #watched: Watched
   #revision: number
-  /** The next change is at this place in its revision, or a later one. */
+  /** The index within the current revision at which to look for the next change. */
   #place = 0
 
-  /** @param first the revision from which on changes are wanted */
+  /** @param first the first revision whose changes are expected */
   constructor(ledger: Ledger, watched: Watched, first: number) {
     this.#ledger = ledger
     this.#watched = watched
     this.#revision = first
   }
 
-  /** The next change. Undefined if there was none yet. */
+  /** The next change, or undefined if there is none yet. */
   get next(): LedgerChange | undefined {
     for (; this.#revision <= this.#ledger.revision; this.#revision++, this.#place = 0) {
       const changes = this.#ledger.changesOf(this.#revision)
@@ -32,7 +32,7 @@ export class ExpectedChanges {
     return undefined
   }
 
-  /** The next change was delivered. */
+  /** Marks the next change as delivered. */
   pass(): void {
     this.#place++
   }
@@ -42,7 +42,7 @@ export class ExpectedChanges {
   }
 }
 
-/** A version of a key as both the library and the ledger can tell of it. */
+/** A version of a key, in a form common to the library and the ledger. */
 interface Told {
   readonly value: string
   readonly createRevision: number
@@ -50,14 +50,14 @@ interface Told {
   readonly revision: number
 }
 
-/** A change of the library in words. */
+/** Describes a change reported by the library. */
 export function describeChange({ key, revision, entry, previous }: Change): string {
   const told = (found: Change['entry']): Told | undefined =>
     found && { ...found, value: found.text(), revision: found.modRevision }
   return inWords(Buffer.from(key).toString(), revision, told(entry), told(previous))
 }
 
-/** The same words for a change of the ledger. */
+/** Describes a change in the ledger, in the same format. */
 export function describeExpected({ key, now, before }: LedgerChange, withPrevious: boolean): string {
   const told = (version: LedgerChange['before']): Told | undefined =>
     version?.value === undefined ? undefined : { ...version, value: version.value }

@@ -9,12 +9,12 @@ import type { World } from '../world.ts'
 import { libraryIn } from './library.ts'
 import { APART } from './operation.ts'
 
-/** The longest time to live of a lease, in milliseconds. */
+/** The maximum TTL of a lease, in milliseconds. */
 export const LONGEST_TTL_MS = 4000
 
 /**
- * Holds a lease with a key, revokes it or lets go of it, and takes the next. Puts keys that are deleted after a time, too. No key
- * may go while its holder can still count on it.
+ * Repeatedly acquires a lease, attaches a key, and then revokes or abandons the lease. It also puts keys with a TTL.
+ * No key may be deleted while its holder can still rely on it.
  */
 export class LeaseHolder {
   readonly name: string
@@ -40,13 +40,15 @@ export class LeaseHolder {
     void this.#putForATime()
   }
 
-  /** Takes no more leases, and keeps none alive. */
+  /** Stops acquiring leases and keeping them alive. */
   end(): void {
     this.#over = true
     void this.#client.close()
   }
 
-  /** A key was changed in the committed log. Its holder only puts it, so it is deleted by the end of its lease. */
+  /**
+   * A key was changed in the committed log. Its holder never deletes it, so a deletion means that its lease ended.
+   */
   changed({ key, now }: LedgerChange): void {
     const mayExpire = now.value === undefined ? this.#mayExpire.get(key) : undefined
     if (mayExpire !== undefined && !mayExpire()) this.#world.broken('leases', `${key} expired too early`)
@@ -84,13 +86,13 @@ export class LeaseHolder {
     return client.put(key, key, { ttlMs })
   }
 
-  /** After `end`: puts one more key that expires. Resolves once it is stored. */
+  /** Puts one more key with a TTL, after `end` was called. Resolves once it is stored. */
   async putLast(ttlMs: number): Promise<void> {
     const client = libraryIn(this.#process, this.#world, this.#world.ids, this.#dice)
     await this.#putFor('last', ttlMs, client).finally(() => client.close())
   }
 
-  /** Whatever fails, goes on after a while. */
+  /** Runs `work`, ignoring Balsa errors, and then waits for a while. */
   async #try(work: () => Promise<unknown>): Promise<void> {
     try {
       await work()

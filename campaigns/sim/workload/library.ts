@@ -9,10 +9,10 @@ import type { Process } from '../engine/process.ts'
 import type { Plan } from '../plan.ts'
 
 /**
- * The real client library in a simulated process.
+ * Creates a real library client in a simulated process.
  *
- * @param known the nodes that it is told of
- * @param watchMoved is called when a watch has connected to a node, and after each message for it
+ * @param known the nodes to use as its endpoints
+ * @param onWatchProgress called when a watch connects to a node, and after each message that it receives
  */
 export function libraryIn(
   process: Process,

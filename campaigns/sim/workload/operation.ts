@@ -5,17 +5,17 @@ import { BalsaError } from '../../../src/errors.ts'
 export type Condition =
   { readonly value: string } | { readonly modRevision: number } | { readonly absent: true }
 
-/** Keys that begin with this are not in the history. Those who write them check what they are told themselves. */
+/** Keys with this prefix are left out of the history. The clients that write them check their own results. */
 export const APART = 'apart '
 
-/** What a client asks for. Values are unique within a run. */
+/** A client's request. Values are unique within a run. */
 export type Asked =
   | {
       readonly type: 'put'
       readonly key: string
       readonly value: string
       readonly fast?: boolean
-      /** The answer does not say what was replaced. */
+      /** The response omits the previous value. */
       readonly withoutPrevious?: boolean
     }
   | { readonly type: 'putMany'; readonly puts: readonly [string, string][]; readonly fast?: boolean }
@@ -26,12 +26,12 @@ export type Asked =
       readonly type: 'get'
       readonly keys: readonly string[]
       readonly stale: boolean
-      /** The leader's lease is enough. It promises the same as a round. */
+      /** Allows a lease read, which gives the same guarantees as a quorum round. */
       readonly underLease?: boolean
-      /** As the keys were then; absent: as they are. */
+      /** The revision to read at. Default: the latest. */
       readonly revision?: number
     }
-  /** If the condition holds for the key, puts it and deletes all keys with the prefix; else reads the key. */
+  /** If the condition holds for the key, puts it and deletes all keys with the prefix. Otherwise, reads the key. */
   | {
       readonly type: 'transaction'
       readonly key: string
@@ -39,7 +39,7 @@ export type Asked =
       readonly value: string
       readonly prefix: string
     }
-  /** All keys with a prefix, in small pages. */
+  /** Reads all keys with a prefix, in small pages. */
   | {
       readonly type: 'scan'
       readonly prefix: string
@@ -47,24 +47,24 @@ export type Asked =
       readonly underLease?: boolean
     }
 
-/** What it was told. */
+/** The response that a client received. */
 export interface Answer {
-  /** The store's, after a write or at a read. */
+  /** The store's revision after a write, or at the time of a read. */
   readonly revision: number
   readonly succeeded?: boolean
-  /** Of a read, in the order of its keys; undefined: there was no such key. */
+  /** For a read: the entries in the order of its keys, with undefined for a missing key. */
   readonly entries?: readonly (Seen | undefined)[]
-  /** Of a transaction: the keys that it deleted. */
+  /** For a transaction: the keys that it deleted. */
   readonly deleted?: readonly string[]
-  /** Of a scan: whose entries those are. Of a transaction: what was left of what it deleted. */
+  /** For a scan: the keys of the entries. For a transaction: the keys that remain in the deleted range. */
   readonly keys?: readonly string[]
-  /** Of a comparison that did not hold: what was there. */
+  /** For a failed comparison: the current entry. */
   readonly current?: Seen | undefined
-  /** Of a put, a deletion or a comparison that held: what was replaced. */
+  /** For a put, a delete or a successful comparison: the previous entry. */
   readonly previous?: Seen | undefined
 }
 
-/** A key as it was seen. */
+/** An entry as observed by a client. */
 export interface Seen {
   readonly value: string
   readonly createRevision: number
@@ -72,25 +72,25 @@ export interface Seen {
   readonly version: number
 }
 
-/** `failed`: it certainly did not happen. `unknown`: it may have. */
+/** `failed` means that it definitely had no effect; `unknown` means that it may have. */
 export type Outcome =
   | { readonly type: 'ok'; readonly answer: Answer }
   | { readonly type: 'failed' | 'unknown'; readonly code: string; readonly message: string }
 
-/** True for a fast write. Its answer says nothing but that it is done. */
+/** True for a fast write, whose response is only an acknowledgment. */
 export function isFast(asked: Asked): boolean {
   return 'fast' in asked && asked.fast === true
 }
 
-/** True unless it only reads. */
+/** True unless the request is read-only. */
 export function isWrite({ type }: Asked): boolean {
   return type !== 'get' && type !== 'scan'
 }
 
-/** The answer to a fast write. */
+/** The response to a fast write. */
 const DONE: Answer = Object.freeze({ revision: 0 })
 
-/** Asks a client, and says how that ended. */
+/** Sends a request through a client and returns its outcome. */
 export async function ask(client: BalsaClient, asked: Asked): Promise<Outcome> {
   try {
     return { type: 'ok', answer: await answerOf(client, asked) }

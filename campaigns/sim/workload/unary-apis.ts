@@ -10,12 +10,12 @@ import type { KeyEntry, Operation } from '../../../src/wire/types.ts'
 import { commandOf, NO_SESSION } from '../../../src/wire/unary/header.ts'
 import type { Answer, Asked, Condition, Seen } from './operation.ts'
 
-/** An operation as one unary call, without a session. */
+/** An operation expressed as a single unary call, without a session. */
 export interface Translation {
   readonly path: string
   readonly request: Uint8Array
   answerOf(response: Uint8Array): Answer
-  /** True if the error promises that nothing was executed. */
+  /** True if the error guarantees that nothing was executed. */
   isRefusal(why: StreamStatus, trailers: Headers | undefined): boolean
 }
 
@@ -102,7 +102,7 @@ interface KeyValue {
   readonly version: string
 }
 
-/** The fields of all responses that are read here. Each has only its own. */
+/** The union of the response fields that are read here. Each response has only its own. */
 interface EtcdResponse {
   readonly header: { readonly revision: string }
   readonly kvs: readonly KeyValue[]
@@ -113,7 +113,7 @@ interface EtcdResponse {
   readonly responses: readonly Readonly<Record<'response_range' | 'response_delete_range', EtcdResponse>>[]
 }
 
-/** After these errors, etcd's clients assume that nothing was done. */
+/** After these errors, etcd clients assume that the request had no effect. */
 const ETCD_REFUSALS = [errors.noLeader, errors.tooManyRequests, errors.noSpace].map(({ message }) => message)
 
 /** Translates an operation for `etcdserverpb.KV`. */

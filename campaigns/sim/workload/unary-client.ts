@@ -15,14 +15,14 @@ import { forBalsa, forEtcd, type Translation } from './unary-apis.ts'
 /** Enough for a read to arrive while another one waits for its index. */
 const WORKERS = 2
 
-/** The share of operations that wait for another client's write, and read its key as soon as it is acknowledged. */
+/** The fraction of operations that wait for another client's write and read its key as soon as it is acknowledged. */
 const CHASING_SHARE = 0.35
 
 const NEEDS_LEADER: readonly Field[] = [['hasleader', 'true']]
 
 /**
- * A client that stays on one node, whatever its role, and makes unary calls of etcd's API and of Balsa's. It has no session, and never
- * repeats a write.
+ * A client that stays on one node, whatever its role, and makes unary calls to the etcd and Balsa APIs. It has no
+ * session and never retries a write.
  */
 export class UnaryClient {
   readonly name: string
@@ -48,7 +48,7 @@ export class UnaryClient {
       this.#work(`${this.name}.${i}`).catch((error: unknown) => this.#world.threw(error))
   }
 
-  /** Starts no more operations. */
+  /** Stops starting new operations. */
   end(): void {
     this.#isOver = true
   }
@@ -58,7 +58,7 @@ export class UnaryClient {
     return this.#working === 0
   }
 
-  /** One operation, outside of the workload. */
+  /** Runs one operation outside the workload. */
   probe(asked: Asked): Promise<Outcome> {
     return this.#call(asked, forEtcd(asked), [])
   }

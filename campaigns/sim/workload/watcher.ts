@@ -8,24 +8,24 @@ import type { World } from '../world.ts'
 import { describeChange, describeExpected, ExpectedChanges, type Watched } from './expected-changes.ts'
 import { libraryIn } from './library.ts'
 
-/** A node that is silent for this long is given up, in milliseconds. */
+/** A watch abandons a node that is unresponsive for this many milliseconds. */
 const SILENCE_MS = 5000
 
 const AT_A_TIME = 2
 
-/** A watch lasts about this long while things go wrong, in milliseconds. */
+/** The mean lifetime of a watch while faults are active, in milliseconds. */
 const WATCH_MS = 10_000
 
 interface Asked {
   readonly watched: Watched
-  /** Undefined: from now on. */
+  /** The start revision. If undefined, the watch starts now. */
   readonly from: number | undefined
   readonly previous: boolean
 }
 
 /**
- * Has two watches at a time of one range after the other, from now on or from an older revision, and checks all that they
- * are told. Often both want the same.
+ * Keeps two watches open at a time, on one range after another, starting now or at an older revision, and checks
+ * everything they deliver. Often both watch the same range.
  */
 export class SimulatedWatcher {
   readonly #world: World
@@ -45,7 +45,7 @@ export class SimulatedWatcher {
     })
   }
 
-  /** True if the watches have delivered all changes that there are. */
+  /** True if the watches have delivered all changes so far. */
   get isUpToDate(): boolean {
     const checks = [...this.#current]
     return checks.length === AT_A_TIME && checks.every(({ isUpToDate }) => isUpToDate)
@@ -64,7 +64,7 @@ export class SimulatedWatcher {
     }
   }
 
-  /** Watches for a while. If that fails because of a compaction, returns the revision from which it can go on. */
+  /** Watches for a while. If that fails because of a compaction, returns the revision to resume from. */
   async #watchFrom(from: number | undefined): Promise<number | undefined> {
     const dice = this.#dice
     const [other] = this.#current
@@ -104,16 +104,16 @@ export class SimulatedWatcher {
   }
 }
 
-/** Compares what a watch delivers with the ledger, which knows all changes: each that comes must be the next one. */
+/** Checks a watch against the ledger, which has all changes. Each delivered change must be the next expected one. */
 class WatchCheck {
   readonly #world: World
   readonly #name: string
   readonly #watch: Watch
   readonly asked: Asked
-  /** The newest revision that an answer had shown when the watch was opened. */
+  /** The highest revision seen in any response when the watch was opened. */
   readonly #seenBefore: number
   #hasBegun = false
-  /** Undefined until it is known where the watch begins. */
+  /** Undefined until the watch's start revision is known. */
   #expected: ExpectedChanges | undefined
 
   constructor(world: World, name: string, watch: Watch, asked: Asked) {
@@ -132,7 +132,7 @@ class WatchCheck {
     return this.#expected !== undefined && this.#expected.next === undefined
   }
 
-  /** The watch has begun, or something has arrived. It must not claim to have delivered what it has not. */
+  /** Called when the watch starts or receives a message. Its revision must not advance past an undelivered change. */
   moved(): void {
     const { revision, isOver } = this.#watch
     if (!this.#hasBegun || (isOver && revision === 0)) return
@@ -144,7 +144,7 @@ class WatchCheck {
       )
   }
 
-  /** The watch has found out where it begins. */
+  /** Called once the watch's start revision is known. */
   #begun(revision: number): ExpectedChanges {
     const { ledger } = this.#world
     const { watched, from } = this.asked
@@ -165,7 +165,7 @@ class WatchCheck {
     this.#count('changes delivered')
   }
 
-  /** Only a compaction may end a watch. Returns the revision from which another one can go on. */
+  /** Only a compaction may end a watch. Returns the revision from which a new one can resume. */
   failed(error: unknown): number | undefined {
     if (!(error instanceof CompactedError)) {
       this.#broken(`failed: ${String(error)}`)

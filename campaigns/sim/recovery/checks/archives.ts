@@ -12,26 +12,28 @@ import type { Cluster, Step } from '../cluster.ts'
 import { type State, stateOf } from '../history.ts'
 import type { RecoveryWorld } from '../world.ts'
 
-/** One folder at the target. */
+/** One archive directory at the target. */
 interface Folder {
   readonly name: string
   readonly cluster: Cluster
   /** The revision at which the archive was started. */
   readonly firstRevision: number
-  /** Something was dropped before it was archived. */
+  /** True if data was dropped before it was archived. */
   mayHaveGap: boolean
 }
 
-/** A moment of an archive, and what the model says about it. */
+/** A restore point in an archive, and what the model expects of it. */
 export interface Sample {
   readonly cluster: Cluster
   readonly archive: Archive
   readonly moment: Moment
-  /** The archive goes on after this revision, so it must have all changes of leases and users before the next. */
+  /**
+   * The archive continues past this revision, so it must include all lease and user changes made before the next one.
+   */
   readonly mustBeLast: boolean
 }
 
-/** Checks that archives rebuild to states that their clusters had, and that they are complete in the end. */
+/** Checks that archives restore to states that their clusters actually had, and that they are eventually complete. */
 export class ArchiveChecks {
   readonly #world: RecoveryWorld
   readonly #dice: Dice
@@ -42,7 +44,7 @@ export class ArchiveChecks {
     this.#dice = dice
   }
 
-  /** Takes note of the folder that a cluster has, if any. */
+  /** Records the cluster's archive directory, if it has one. */
   began(cluster: Cluster, { mirroring, state }: Step): Folder | undefined {
     const name = mirroring.archive?.folder
     if (name === undefined) return undefined
@@ -63,7 +65,7 @@ export class ArchiveChecks {
     if (folder === undefined) return
     const [was, is] = [before.mirroring.events, after.mirroring.events]
     const hasOverflowed = is.count - was.trimmed > this.#world.plan.limits.maxUnarchivedEvents
-    // Below this level, changes of leases and users are only in journals, which a crash or a snapshot can lose.
+    // Below this level, lease and user changes exist only in journals, which a crash or a snapshot can lose.
     folder.mayHaveGap ||= hasOverflowed || after.featureLevel < Level.Identity
     if (after.compactedRevision === before.compactedRevision) return
     const archived = (catalog: Catalog): number =>
@@ -74,7 +76,7 @@ export class ArchiveChecks {
       .then((catalog) => (folder.mayHaveGap ||= after.compactedRevision > archived(catalog)))
   }
 
-  /** Chooses any moment that can be restored, from any base that leads there. */
+  /** Picks a random restore point, using any base from which it can be reached. */
   async sample(dice: Dice, folders = [...this.#folders.values()]): Promise<Sample | undefined> {
     if (folders.length === 0) return undefined
     const { name, cluster } = dice.pick(folders)
@@ -87,7 +89,7 @@ export class ArchiveChecks {
       .flatMap(({ revision, replayed }) => (replayed ? [revision - 1, revision] : [revision]))
       .filter((revision) => revision > base.revision && revision < reach)
     const chosen = dice.chance(0.25) ? reach : dice.pick([base.revision, ...revisions])
-    // The revision before a replayed one may be in a gap of the source.
+    // The revision before a replayed one may fall in a gap in the source.
     const revision = chosen === reach || cluster.history.at(chosen).length > 0 ? chosen : base.revision
     return {
       cluster,
@@ -97,7 +99,7 @@ export class ArchiveChecks {
     }
   }
 
-  /** Rebuilds one moment of the archive of each of these clusters. */
+  /** Rebuilds one restore point from each of these clusters' archives. */
   async check(clusters: readonly Cluster[]): Promise<void> {
     for (const folder of this.#folders.values()) {
       const sample = clusters.includes(folder.cluster) && (await this.sample(this.#dice, [folder]))
@@ -105,7 +107,7 @@ export class ArchiveChecks {
       const { cluster, archive, moment, mustBeLast } = sample
       const catalog = await archive.catalog()
       const reach = reachOf(catalog, catalog.bases[0]!.revision)
-      // A base may be ahead of the changes for a while. A segment may not: its writer has skipped some.
+      // A base may temporarily be ahead of the changes. A segment may not, since that means its writer skipped some.
       if (!folder.mayHaveGap && catalog.segments.some(({ first }) => first > reach + 1))
         cluster.broken('archives', `it skips the changes after revision ${reach}, although none were dropped`)
       const state = await rebuild(archive, moment)
@@ -120,7 +122,10 @@ export class ArchiveChecks {
     }
   }
 
-  /** Describes what the archive of a cluster still lacks; undefined if it has the present, and no gap without a reason. */
+  /**
+   * Describes what a cluster's archive is still missing. Returns undefined if it is up to date and has no unexplained
+   * gap.
+   */
   async lag(cluster: Cluster): Promise<string | undefined> {
     const step = cluster.step!
     const folder = this.began(cluster, step)
@@ -146,7 +151,7 @@ export class ArchiveChecks {
   }
 }
 
-/** Does what `balsa archive get` does, in memory. */
+/** An in-memory equivalent of `balsa archive get`. */
 async function rebuild(archive: Archive, moment: Moment): Promise<State> {
   const { name, source, changes } = materialOf(archive, moment, () => {})
   const store = new MemoryStateStore()

@@ -6,30 +6,33 @@ import { keysText } from '../history.ts'
 import type { RecoveryWorld } from '../world.ts'
 
 interface Write {
-  /** The cluster that had acknowledged the client's newest write when this one was sent. */
+  /** The cluster that had acknowledged the client's latest write when this one was sent. */
   readonly after: Cluster | undefined
   appliedBy?: Cluster | undefined
 }
 
-/** Checks that revisions, lease ids, session ids and clients only move forward from a cluster to its successors. */
+/** Checks that revisions, lease IDs, session IDs and clients only move forward from a cluster to its successors. */
 export class LineageChecks {
   readonly #world: RecoveryWorld
-  /** The revisions that the writes of a successor must be above: what it could know, and what its lineage really reached. */
+  /**
+   * Lower bounds for a successor's revisions: the highest that it could know of, and the highest that its lineage
+   * actually reached.
+   */
   readonly #floors = new Map<Cluster, { readonly known: number; readonly reached: number }>()
   /**
-   * Clusters restored from below the feature level `Identity`. Their members may run an older release, so their first revision
-   * comes from the backup alone, and is not ordered with those that come from clocks.
+   * Clusters restored from below the `Identity` feature level. Their members may run an older release, so their first
+   * revision is derived from the backup alone, and is not ordered relative to clock-based revisions.
    */
   readonly #unclocked: Cluster[] = []
-  /** The lease ids and session ids that each cluster has issued. */
+  /** The lease IDs and session IDs that each cluster has issued. */
   readonly #ids = new Map<Cluster, Set<string>>()
   /** The sessions that a standby had before it joined the lineage. They count only if they outlive its promotion. */
   readonly #earlySessions = new Map<Cluster, number[]>()
-  /** True once a cluster has followed or continued another while one of the two was below that level. */
+  /** True once a cluster has followed or succeeded another while either was below the `Identity` level. */
   #hasOldHeir = false
-  /** By value. */
+  /** Keyed by value. */
   readonly #writes = new Map<string, Write>()
-  /** By client: the newest cluster with an identity that has acknowledged one of its writes. */
+  /** For each client, the newest cluster with an identity that has acknowledged one of its writes. */
   readonly #reached = new Map<string, Cluster>()
 
   constructor(world: RecoveryWorld) {
@@ -37,9 +40,9 @@ export class LineageChecks {
   }
 
   /**
-   * The operator begins to restore, recover or promote a cluster, whose parents are set.
+   * The operator starts to restore, recover or promote a cluster. Its parents must already be set.
    *
-   * @param known the highest revision that its backup, archive or directory shows
+   * @param known the highest revision in its backup, archive or data directory
    */
   succeeds(cluster: Cluster, known: number): void {
     const byClock = this.#lineageOf(cluster).filter(
@@ -111,14 +114,14 @@ export class LineageChecks {
   }
 
   /**
-   * A client never moves to an ancestor. It does not move to any other cluster but a successor either, unless an ancestor was
-   * recorded before it had an identity: that is known only by its name, which other clusters have too.
+   * A client never moves to an ancestor. It may move only to a successor, unless an ancestor was recorded before it
+   * had an identity: such an ancestor is known only by its name, which other clusters may share.
    */
   #mayMove(from: Cluster, to: Cluster): boolean {
     return to.descendsFrom(from) || (this.#hasOldHeir && !from.descendsFrom(to))
   }
 
-  /** All clusters that have an ancestor in common with this one. */
+  /** All clusters that share an ancestor with this one. */
   #lineageOf(cluster: Cluster): Cluster[] {
     const { clusters } = this.#world
     const ancestors = clusters.filter((other) => cluster.descendsFrom(other))

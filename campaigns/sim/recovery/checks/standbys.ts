@@ -2,25 +2,25 @@ import type { Cluster, Step } from '../cluster.ts'
 import { keysText, type State, textOf, within } from '../history.ts'
 import type { RecoveryWorld } from '../world.ts'
 
-/** The TTL that docs/follow.md promises for a lease whose own cannot be known. */
+/** The TTL that docs/follow.md promises for a lease whose real TTL is unknown. */
 const UNKNOWN_TTL_MS = 24 * 3_600_000
 
-/** What is known about one standby. */
+/** The tracked state of one standby. */
 interface Following {
   /** The sites that it was pointed at, and the clusters that have run there since. */
   readonly sites: Set<string>
   readonly sources: Set<Cluster>
-  /** Its last complete state. Any later one must continue it. */
+  /** Its last complete state. Every later state must continue from it. */
   kept: State | undefined
-  /** The revision of its last copy. Later changes were replayed. */
+  /** The revision of its last full copy. Later changes were replayed. */
   copiedAt: number
-  /** Since when it has followed, in milliseconds. */
+  /** The time at which it started following, in milliseconds. */
   readonly sinceMs: number
-  /** The operator has allowed it to give up its data. */
+  /** True if the operator has allowed it to discard its data. */
   mayDiscard: boolean
 }
 
-/** Checks that a standby has a prefix of its source's history, or has stopped for a reason. */
+/** Checks that a standby holds a prefix of its source's history, or has stopped for a valid reason. */
 export class StandbyChecks {
   readonly #world: RecoveryWorld
   readonly #standbys = new Map<Cluster, Following>()
@@ -46,13 +46,13 @@ export class StandbyChecks {
     if (source !== undefined) known.sources.add(source)
   }
 
-  /** A cluster has started, maybe in place of a source. */
+  /** A cluster has started, possibly replacing a source. */
   started(cluster: Cluster): void {
     for (const { sites, sources } of this.#standbys.values())
       if (sites.has(cluster.site)) sources.add(cluster)
   }
 
-  /** Checks an entry. Returns the history that it has replayed a part of, if any. */
+  /** Checks an applied entry. Returns the source history that it replayed part of, if any. */
   stepped(standby: Cluster, before: Step, after: Step): State['replayed'] {
     const { following } = after.mirroring
     if (following === undefined) return undefined
@@ -108,7 +108,10 @@ export class StandbyChecks {
     }
   }
 
-  /** A standby may stop only if a source is another cluster or differs from it, or has compacted the evidence that it does not. */
+  /**
+   * A standby may stop only if its source was replaced, has diverged, or has compacted the history needed to prove
+   * otherwise.
+   */
   #stopped(standby: Cluster, { sources, kept, sinceMs }: Following, continuing: readonly Cluster[]): void {
     const inOrder = [...sources]
     const isReplaced = inOrder.some((source, i) => i > 0 && !this.#isSuccessor(source, inOrder[i - 1]!))
@@ -123,7 +126,10 @@ export class StandbyChecks {
       standby.broken('standbys', `it stopped without a valid reason: ${standby.step!.mirroring.following!.stopped}`)
   }
 
-  /** True if a cluster can show that it continues another. The backup of an older release's standby does not name its source. */
+  /**
+   * True if a cluster can prove that it continues another. A backup of a standby on an older release does not record
+   * its source.
+   */
   #isSuccessor(cluster: Cluster, other: Cluster): boolean {
     const older = [...this.#standbys.keys()].filter(({ plan }) => plan.upgrades.size > 0)
     const isBetween = (standby: Cluster): boolean =>
@@ -131,7 +137,9 @@ export class StandbyChecks {
     return cluster.descendsFrom(other) && !older.some(isBetween)
   }
 
-  /** Describes what a standby still lacks; undefined if it is up to date, has stopped, or has no source. */
+  /**
+   * Describes what a standby is still missing. Returns undefined if it is up to date, has stopped, or has no source.
+   */
   lag(standby: Cluster): string | undefined {
     const step = standby.step!
     const { following } = step.mirroring
@@ -148,7 +156,7 @@ export class StandbyChecks {
   }
 }
 
-/** True if a standby waits for an operator. */
+/** True if a standby is waiting for an operator. */
 export function isStopped({ mirroring: { following } }: Step): boolean {
   return following?.stopped !== undefined
 }
