@@ -2,11 +2,11 @@ import { createHash } from 'node:crypto'
 import type { Mirror } from 'balsa-client'
 
 /**
- * Whether a feature is on for a user. The value of a flag is the percentage of users who get it. A mirror answers from memory, also
- * while the cluster is down.
+ * Returns whether a feature is enabled for a user. A flag's value is the percentage of users who get it. The mirror
+ * serves reads from memory, even while the cluster is down.
  */
 export function isEnabled(flags: Mirror, feature: string, user: string): boolean {
-  // A hash, so that every copy of the service picks the same users, and they keep the feature as it spreads.
+  // Hashing ensures that every instance picks the same users, and that they keep the feature as the rollout grows.
   const bucket = createHash('sha256').update(`${feature}/${user}`).digest().readUInt32BE() % 100
   return bucket < Number(flags.get(feature)?.text() ?? 0)
 }

@@ -1,16 +1,19 @@
 import type { BalsaClient, Entry, Lease } from 'balsa-client'
 
-/** Does a job. It may run twice for one job, if a worker dies or loses the cluster. Only one outcome is recorded. */
+/**
+ * Runs a job. It may run twice for the same job if a worker dies or is disconnected, but only one outcome is
+ * recorded.
+ */
 export type Handler = (input: unknown, signal: AbortSignal) => Promise<unknown>
 
 export type JobStatus =
   { state: 'pending' } | { state: 'done'; result: unknown } | { state: 'failed'; error: string }
 
-/** The job of a dead worker goes to another one after this time. */
+/** A dead worker's job is reassigned after this time. */
 const CLAIM_MS = 10_000
 const KEEP_OUTCOME_MS = 24 * 3_600_000
 
-/** A job has `status/ID`, until it is finished also `todo/ID`, and while a worker has it `claims/ID`. */
+/** Every job has the key `status/ID`, plus `todo/ID` until it finishes and `claims/ID` while a worker holds it. */
 export class JobQueue {
   readonly #store: BalsaClient
 
@@ -18,7 +21,7 @@ export class JobQueue {
     this.#store = store
   }
 
-  /** Adds a job unless its id is known, so a caller who got no answer can ask again. */
+  /** Adds a job unless its id already exists, so a caller that got no response can safely retry. */
   async add(id: string, input: unknown): Promise<void> {
     await this.#store.transaction({
       if: [{ key: `status/${id}`, exists: false }],
@@ -33,7 +36,9 @@ export class JobQueue {
     return (await this.#store.get(`status/${id}`))?.json<JobStatus>()
   }
 
-  /** Does one job after the other. Rejects when it is stopped or loses the cluster, which frees its job for others. */
+  /**
+   * Runs jobs one at a time. Rejects when it is stopped or loses its lease, which releases its job to other workers.
+   */
   async work(handler: Handler, stop: AbortSignal): Promise<never> {
     await using lease = await this.#store.lease({ ttlMs: CLAIM_MS, signal: stop })
     const signal = AbortSignal.any([stop, lease.signal])
@@ -72,7 +77,7 @@ export class JobQueue {
         })
         if (succeeded) return job
       }
-      // Starts right after the scan, so that no new job and no ended claim is missed.
+      // Start at the revision after the scan, so that no new job or released claim is missed.
       const changes = this.#store.watch({ prefix: '' }, { fromRevision: jobs.revision! + 1, signal })
       for await (const { type, keyText } of changes)
         if (keyText.startsWith(type === 'put' ? 'todo/' : 'claims/')) break

@@ -2,7 +2,7 @@ import type { BalsaClient } from 'balsa-client'
 
 const WINDOW_MS = 60_000
 
-/** True at most `limit` times for a user in each minute of the clock, in all copies of the service together. */
+/** Returns true at most `limit` times per user per clock minute, across all instances of the service. */
 export async function isAllowed(counters: BalsaClient, user: string, limit: number): Promise<boolean> {
   let allowed = false
   await counters.update(
@@ -10,7 +10,7 @@ export async function isAllowed(counters: BalsaClient, user: string, limit: numb
     (counter) => {
       const used = counter?.json<number>() ?? 0
       allowed = used < limit
-      // A refusal writes nothing, so a flood of requests costs only reads.
+      // A rejected request writes nothing, so a flood of requests costs only reads.
       return allowed ? { json: used + 1 } : undefined
     },
     { ttlMs: WINDOW_MS },

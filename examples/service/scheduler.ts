@@ -3,14 +3,14 @@ import type { JobQueue } from './queue.ts'
 
 export interface Schedule {
   readonly name: string
-  /** At most a day, for which the queue remembers a finished job. */
+  /** At most one day, which is how long the queue remembers a finished job. */
   readonly everyMs: number
   readonly input: unknown
 }
 
 /**
- * Adds one job in each period. All copies of the service do that, and need no leader: they choose the same id, which the queue
- * takes once. A period in which no copy reaches the cluster is skipped.
+ * Adds one job per period. Every instance of the service does this, with no need for a leader: they all choose the
+ * same id, which the queue accepts only once. A period is skipped if no instance can reach the cluster.
  */
 export async function runSchedule(
   queue: JobQueue,

@@ -10,7 +10,7 @@ import { type Service, type ServiceOptions, startService } from './service.ts'
 
 const cluster = await startTestCluster({ nodes: 3 })
 
-/** A new client for the keys of one test. */
+/** Returns a new client, namespaced to the test. */
 const storeOf = (t: TestContext, timeoutMs = 30_000) => cluster.client({ timeoutMs }).namespace(`${t.name}/`)
 
 function start(t: TestContext, options?: Partial<ServiceOptions>, store = storeOf(t)): Promise<Service> {

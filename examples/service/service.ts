@@ -23,7 +23,10 @@ export interface Service extends AsyncDisposable {
 const ROUTE = /^\/users\/([\w-]+)\/(jobs|flags)\/([\w-]+)(?:\?(.*))?$/
 const RETRY_MS = 1000
 
-/** Starts one copy of the service: an HTTP server, a worker and the schedules. Waits for the cluster if that is not up yet. */
+/**
+ * Starts one instance of the service: an HTTP server, a worker, and the schedules. Waits for the cluster if it is not
+ * up yet.
+ */
 export async function startService(client: BalsaClient, options: ServiceOptions): Promise<Service> {
   const { port, handler, schedules, jobsPerMinute, onError } = options
   const queue = new JobQueue(client.namespace('jobs/'))
@@ -64,7 +67,7 @@ export async function startService(client: BalsaClient, options: ServiceOptions)
 
   const stopping = new AbortController()
   const { signal } = stopping
-  /** The client rides out a failover by itself. A longer outage ends a task, which then starts again. */
+  /** The client handles failovers automatically. A longer outage makes a task fail, and it is then restarted. */
   async function keepRunning(task: () => Promise<never>): Promise<void> {
     while (!signal.aborted) {
       await task().catch((error: unknown) => signal.aborted || onError(error))
