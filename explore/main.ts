@@ -26,7 +26,7 @@ const program = new Command('npm run explore --')
   .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : USAGE))
   .parse()
 
-// Who reads only the beginning (`| head`) has seen enough.
+// Exit quietly if the reader closes the pipe, as `| head` does.
 process.stdout.on('error', (error: NodeJS.ErrnoException) => process.exit(error.code === 'EPIPE' ? 0 : 1))
 
 const { all = false, width: wanted } = program.opts<Flags>()
@@ -55,7 +55,7 @@ function list(): void {
 async function explore(name: string): Promise<void> {
   let script: { name: string; frames: Frame[] }
   try {
-    // npm runs in the project's folder, and tells where it was called.
+    // npm runs scripts in the project root. INIT_CWD is the directory it was invoked from.
     const found = findScript(name, process.env['INIT_CWD'] ?? process.cwd())
     script = { name: found.name, frames: record(found.text) }
   } catch (error) {

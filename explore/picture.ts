@@ -7,11 +7,11 @@ export interface PictureEntry {
   readonly index: LogIndex
   readonly term: Term
   readonly text: string
-  /** How far it has got on this server, as far as this server knows. */
+  /** The entry's progress, as far as this server knows. */
   readonly state: 'in memory' | 'on disk' | 'committed' | 'applied'
 }
 
-/** How a server stands at one moment. Of one that is down, what its disk has. */
+/** A server's state at one point in time. For a server that is down, the contents of its disk. */
 export interface Picture {
   readonly id: NodeId
   readonly role: Role | 'down'
@@ -22,11 +22,11 @@ export interface Picture {
   readonly lastApplied: LogIndex | undefined
   readonly entries: readonly PictureEntry[]
   readonly values: readonly string[]
-  /** A leader's knowledge of the others. */
+  /** A leader's view of its followers. */
   readonly followers: readonly FollowerView[]
 }
 
-/** Takes a picture of a server. */
+/** Captures a server's current state. */
 export function pictureOf(server: ModelServer): Picture {
   return server.up ? pictureOfRunning(server) : pictureOfDisk(server)
 }

@@ -10,24 +10,24 @@ import type { Cluster } from '../test/raft/support/cluster.ts'
 import type { ModelServer } from '../test/raft/support/server.ts'
 import type { Rule } from './rule.ts'
 
-/** What is shown at once: one thing that happened, the rule behind it, and how everything stands after it. */
+/** One step of the display: an event, the rules behind it, and the resulting state. */
 export interface Frame {
-  /** The command of the script; empty while the scene is set. */
+  /** The script command; empty during setup. */
   readonly command: string
-  /** Which of the things that the command brought about, from 1, and how many they are. */
+  /** This frame's position among those of its command, starting at 1, and their total. */
   readonly part: number
   readonly parts: number
   readonly comment: string
   readonly said: readonly string[]
   readonly rules: readonly Rule[]
   readonly servers: readonly Picture[]
-  /** The messages that are on their way. */
+  /** The messages in flight. */
   readonly network: readonly string[]
 }
 
 type Happening = Omit<Frame, 'command' | 'part' | 'parts' | 'comment'>
 
-/** What a server does in one go: takes an input, gets a write to its disk, applies entries. */
+/** A single action by a server: handling an input, persisting a write, or applying entries. */
 interface Act {
   readonly kind: Input['type'] | 'script'
   readonly server: NodeId | undefined
@@ -35,10 +35,10 @@ interface Act {
   readonly rules: Rule[]
 }
 
-/** Commands that only look: what they would say is always in sight. */
+/** Commands that only print state, which the display always shows anyway. */
 const LOOKS: readonly string[] = ['show', 'pool']
 
-/** Listens to a cluster, and keeps what happens in it apart, act by act. */
+/** Observes a cluster and records its events, grouped by action. */
 class Recorder extends Narrator {
   readonly #pictures = new Map<NodeId, Picture>()
   #network = new Set<Message>()
@@ -46,7 +46,7 @@ class Recorder extends Narrator {
   #happenings: Happening[] = []
   #act: Act = newAct('script', undefined)
 
-  /** What a command of the script brought about. The network and all servers are looked at anew. */
+  /** Returns the events that a script command caused, after refreshing the state of the network and all servers. */
   endCommand(cluster: Cluster | undefined, verb: string): Happening[] {
     this.#cluster = cluster
     for (const server of cluster?.servers.values() ?? []) this.#pictures.set(server.id, pictureOf(server))
@@ -71,7 +71,7 @@ class Recorder extends Narrator {
   }
 
   override stepped(server: ModelServer, input: Input, output: Output): void {
-    // What reached the disk or the state machine has begun its act; the core is told at its end.
+    // Persisting or applying has already started an action, and notifying the core completes it.
     const goesOn = this.#act.kind === input.type && this.#act.server === server.id
     const reports = input.type === 'persisted' || input.type === 'applied'
     if (!(goesOn && reports)) this.#begin(input.type, server.id)
@@ -82,7 +82,7 @@ class Recorder extends Narrator {
     const rules = rulesOf({ before, input, output, after: server.view })
     this.#act.rules.push(...rules.filter(({ text }) => !known.has(text)))
     super.stepped(server, input, output)
-    // The first tick reports the role that the server has had all along.
+    // The first tick reports the role that the server already had.
     const idle = input.type === 'tick' && this.#act.rules.length === 0 && server.view.role === before?.role
     if (idle) this.#act.said.length = 0
   }
@@ -102,7 +102,7 @@ class Recorder extends Narrator {
     this.#act = newAct(kind, server)
   }
 
-  /** An act that nobody could see is left out: a tick, mostly. */
+  /** Omits actions with no visible effect, which are mostly ticks. */
   #endAct(): void {
     const { said, rules } = this.#act
     if (said.length > 0 || rules.length > 0) this.#happenings.push(this.#happening())
@@ -122,7 +122,7 @@ function newAct(kind: Act['kind'], server: NodeId | undefined): Act {
   return { kind, server, said: [], rules: [] }
 }
 
-/** Runs a whole script and returns what there is to see of it. Throws ScriptError, with the line, where it makes no sense. */
+/** Runs a script and returns its frames. Throws ScriptError, with the line number, if the script is invalid. */
 export function record(text: string): Frame[] {
   const recorder = new Recorder()
   const script = new Script(recorder)

@@ -3,19 +3,19 @@ import type { Picture, PictureEntry } from './picture.ts'
 import type { Frame } from './recorder.ts'
 
 export interface RenderOptions {
-  /** Characters in a line. */
+  /** The line width in characters. */
   readonly width: number
-  /** Lines that the table may take for logs; of longer ones the end is shown. */
+  /** The maximum number of log rows in the table. Longer logs show only their last entries. */
   readonly logRows: number
   readonly paint: Paint
 }
 
 const LABEL_WIDTH = 11
-/** Room for what is longest, `preCandidate`, and for the mark of a change before it. */
+/** Fits the longest value, `preCandidate`, and the change marker before it. */
 const NARROWEST = 13
 const WIDEST = 26
 const MOST_VALUES = 3
-/** From this width on the rule stands beside what happened, otherwise below it. */
+/** At this width and above, rules appear next to the event instead of below it. */
 const BESIDE = 100
 
 const MARKS: Readonly<Record<PictureEntry['state'], string>> = {
@@ -32,13 +32,11 @@ const COLOURS: Readonly<Record<PictureEntry['state'], Colour>> = {
   applied: 'green',
 }
 
-/** What the marks before an entry and a field mean. */
+/** Explains the markers in front of entries and fields. */
 export const LEGEND =
   'log: ~ in memory, . on disk, c committed, a applied; then the term and the command. * changed in this step'
 
-/**
- * The servers, a column each; in several tables below one another where the width holds no more.
- */
+/** Renders one column per server, wrapping into several tables if they do not fit the width. */
 export function renderServers(frame: Frame, previous: Frame | undefined, options: RenderOptions): string[] {
   const { servers } = frame
   const room = Math.max(1, Math.floor((options.width - LABEL_WIDTH) / NARROWEST))
@@ -64,7 +62,7 @@ function renderTable(
   const columns = servers.map((server, at) => {
     const cells = columnOf(server, frame, logRows)
     const before = previous?.servers[from + at]
-    // Rows may have moved: what counts is what the same row said before, wherever it stood.
+    // Rows may have moved, so compare each with its previous text by row id, not by position.
     const said = before && new Map(columnOf(before, previous, Infinity).map(({ row, text }) => [row, text]))
     return cells.map((cell) => ({
       ...cell,
@@ -87,7 +85,7 @@ function renderTable(
 }
 
 interface Cell {
-  /** What row it is, whatever stands above it. */
+  /** Identifies the row, regardless of its position. */
   readonly row: string
   readonly label: string
   readonly text: string
@@ -114,7 +112,7 @@ function named(label: string): Pick<Cell, 'row' | 'label'> {
   return { row: label, label }
 }
 
-/** What the leader of the highest term knows of this server. */
+/** Returns this server's replication progress, as seen by the leader with the highest term. */
 function progressOf({ id }: Picture, { servers }: Frame): string {
   const leaders = servers.filter(({ role }) => role === 'leader').sort((a, b) => b.term - a.term)
   const known = leaders[0]?.followers.find((follower) => follower.id === id)
@@ -122,7 +120,7 @@ function progressOf({ id }: Picture, { servers }: Frame): string {
   return `${known.matchIndex}<${known.nextIndex}${known.state === 'replicate' ? '' : ` ${known.state}`}`
 }
 
-/** The state machine, a key a row; of many keys the last. */
+/** Renders the state machine with one key per row, showing only the last keys if there are many. */
 function valueCells(values: readonly string[], { servers }: Frame): Cell[] {
   const most = Math.max(1, ...servers.map((server) => server.values.length))
   const rows = Math.min(most, MOST_VALUES)
@@ -133,14 +131,14 @@ function valueCells(values: readonly string[], { servers }: Frame): Cell[] {
   })
 }
 
-/** The last index that any log has, and the first. */
+/** Returns the lowest and highest index across all logs. */
 function longestLog({ servers }: Frame): { first: number; last: number } {
   const firsts = servers.flatMap(({ entries }) => entries[0]?.index ?? [])
   const lasts = servers.flatMap(({ entries }) => entries.at(-1)?.index ?? [])
   return { first: Math.min(...firsts), last: Math.max(0, ...lasts) }
 }
 
-/** An entry a row, the same index in the same row of all columns. */
+/** Renders one entry per row, with indexes aligned across columns. */
 function logCells(
   entries: readonly PictureEntry[],
   { first, last }: { first: number; last: number },
@@ -165,7 +163,7 @@ function logCells(
   return cells.length > 0 ? cells : [{ ...named('log'), text: '' }]
 }
 
-/** What happened, with the rule beside it, or below it where the width does not hold both. */
+/** Renders an event with its rules next to it, or below it if both do not fit. */
 export function renderHappening(frame: Frame, { width, paint }: RenderOptions, most = Infinity): string[] {
   const { command, part, parts, rules } = frame
   const cut = frame.said.length - most
@@ -190,7 +188,7 @@ export function renderHappening(frame: Frame, { width, paint }: RenderOptions, m
   })
 }
 
-/** What waits in the network. */
+/** Renders the messages in flight. */
 export function renderNetwork({ network }: Frame, { width }: RenderOptions, most = Infinity): string[] {
   if (network.length === 0) return ['in flight: none']
   const shown = network.slice(0, most)

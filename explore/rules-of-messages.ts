@@ -20,7 +20,7 @@ function rulesOfTerm({ before, after }: Step, message: Message): Rule[] {
   return [rule('§3.3', before.role === 'follower' ? `${news}.` : `${news} and becomes a follower.`)]
 }
 
-/** The rules by which a message is received, those for all servers (Figure 3.1) first. */
+/** Returns the rules for receiving a message, starting with those for all servers (Figure 3.1). */
 export function rulesOfMessage(step: Step, message: Message): Rule[] {
   return [...rulesOfTerm(step, message), ...rulesOfType(step, message)]
 }
@@ -93,7 +93,7 @@ function rulesOfRequestVote({ output, before }: Step, type: 'preVote' | 'vote'):
       rule('§3.8', 'The vote is written to disk before the reply is sent.'),
     ]
   }
-  // A vote given in an older term does not bind.
+  // A vote from an earlier term is not binding.
   const bound = before !== undefined && before.term === reply.term && before.votedFor !== undefined
   return bound
     ? [rule('§3.4', `It has voted for ${before.votedFor} in this term, and has only one vote per term.`)]
@@ -216,7 +216,7 @@ function rulesOfAppendReply(step: Step, from: NodeId, success: boolean): Rule[] 
   return [held, ...rulesOfLeadersCommit(step)]
 }
 
-/** What a leader finds committed, or not yet, when it looks anew (§3.6.2). */
+/** Returns the rules by which a leader advances its commit index, or cannot advance it yet (§3.6.2). */
 export function rulesOfLeadersCommit({ before, after }: Step): Rule[] {
   const was = before?.commitIndex ?? 0
   if (after.commitIndex > was) {
@@ -238,7 +238,7 @@ export function rulesOfLeadersCommit({ before, after }: Step): Rule[] {
     : []
 }
 
-/** What index a majority's disks have reached, the leader's own among them. */
+/** Returns the highest index that a majority has on disk, counting the leader. */
 function majorityIndex({ persistedIndex, followers }: NodeView): LogIndex {
   const held = [persistedIndex, ...followers.map(({ matchIndex }) => matchIndex)].sort((a, b) => b - a)
   return held[Math.floor(held.length / 2)] ?? 0

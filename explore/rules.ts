@@ -5,7 +5,7 @@ const APPLY =
   'While commitIndex > lastApplied, the next entries are applied to the state machine in log order.'
 const ANSWER = 'Only then does the leader respond to the clients.'
 
-/** The rules that a step followed, the most general first. */
+/** Returns the rules that a step followed, the most general first. */
 export function rulesOf(step: Step): Rule[] {
   const { input, output } = step
   const rules = rulesOfInput(step)
@@ -203,7 +203,7 @@ const OF_COMMANDS: Readonly<Record<string, Rule>> = {
   cut: rule('§3.1', 'Messages between these two servers are dropped from now on.'),
 }
 
-/** The rule beside what the script itself does, rather than a server. */
+/** Returns the rule for something that the script does, rather than a server. */
 export function rulesOfCommand(verb: string): Rule[] {
   const known = OF_COMMANDS[verb]
   return known === undefined ? [] : [known]

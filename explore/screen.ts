@@ -2,7 +2,7 @@ import { LEGEND, renderHappening, renderNetwork, renderServers, type RenderOptio
 import { fit, wrap, type Paint } from './text.ts'
 import type { Frame } from './recorder.ts'
 
-/** What a run of a script is shown with. */
+/** A recorded run of a script. */
 export interface Show {
   /** The name of the script. */
   readonly name: string
@@ -18,7 +18,7 @@ const KEYS = 'space/enter/→ next   ←/backspace back   g start   G end   q qu
 const FEWEST_LOG_ROWS = 3
 const MESSAGES_IN_SIGHT = 4
 
-/** All steps, one after the other, in lines. */
+/** Renders all steps in order, as lines. */
 export function renderAll({ name, frames }: Show, width: number, paint: Paint): string[] {
   const options: RenderOptions = { width, logRows: Infinity, paint }
   const lines = [...wrap(`${name}: ${frames.length} steps`, width), ...wrap(LEGEND, width)]
@@ -33,7 +33,7 @@ export function renderAll({ name, frames }: Show, width: number, paint: Paint): 
   return lines
 }
 
-/** One step as a screen of exactly `height` lines. What matters least goes where there is no room. */
+/** Renders one step as exactly `height` lines, dropping the least important parts if they do not fit. */
 export function renderScreen({ name, frames }: Show, at: number, size: Size, paint: Paint): string[] {
   const { width, height } = size
   const frame = frames[at]!

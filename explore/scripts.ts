@@ -2,19 +2,19 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import { readScript, ScriptError } from '../test/raft/support/script-words.ts'
 
-/** The golden scripts of the tests. */
+/** The directory of the tests' golden scripts. */
 const FOLDER = join(import.meta.dirname, '..', 'test', 'raft', 'golden')
 const EXTENSION = '.golden'
-/** Characters; what is shorter says too little. */
+/** A summary with fewer characters than this is extended by another sentence. */
 const SHORT = 50
 
 export interface ScriptFile {
-  /** Its file's name, without `.golden`. */
+  /** The file name without `.golden`. */
   readonly name: string
   readonly text: string
 }
 
-/** The names of the scripts that come with Balsa: the chapters first. */
+/** Returns the names of the bundled scripts, chapters first. */
 export function shippedScripts(): string[] {
   const files = readdirSync(FOLDER).filter((file) => file.endsWith(EXTENSION))
   const names = files.map((file) => basename(file, EXTENSION)).sort()
@@ -22,7 +22,7 @@ export function shippedScripts(): string[] {
   return [...names.filter(isChapter), ...names.filter((name) => !isChapter(name))]
 }
 
-/** What a script is about: the comment that it begins with, as far as a list has room for it. */
+/** Summarizes a script with the first sentences of its opening comment. */
 export function purposeOf(text: string): string {
   const [comment = ''] = readScript(text).map((command) => command.comment)
   let purpose = ''
@@ -34,10 +34,10 @@ export function purposeOf(text: string): string {
 }
 
 /**
- * Finds a script: one that comes with Balsa, by its name or the beginning of it, or any file, by its path.
- * Throws ScriptError where there is none, or more than one.
+ * Finds a bundled script by name or name prefix, or any other file by path. Throws ScriptError if there is no match,
+ * or more than one.
  *
- * @param directory where paths begin.
+ * @param directory the base for relative paths
  */
 export function findScript(named: string, directory: string): ScriptFile {
   const short = named.endsWith(EXTENSION) ? named.slice(0, -EXTENSION.length) : named

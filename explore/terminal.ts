@@ -3,12 +3,12 @@ import { emitKeypressEvents, type Key } from 'node:readline'
 const ENTER_SCREEN = '\x1b[?1049h\x1b[?25l'
 const LEAVE_SCREEN = '\x1b[?25h\x1b[?1049l'
 
-/** Where in a script somebody stands, and how a key press moves that. */
+/** The current step in a script, which key presses move. */
 export class Position {
   readonly #last: number
   #at = 0
 
-  /** @param count how many steps there are. */
+  /** @param count the number of steps */
   constructor(count: number) {
     this.#last = count - 1
   }
@@ -17,7 +17,7 @@ export class Position {
     return this.#at
   }
 
-  /** What a key press does. Returns whether to go on. */
+  /** Handles a key press. Returns false to quit. */
   press({ name, ctrl, shift }: Pick<Key, 'name' | 'ctrl' | 'shift'>): boolean {
     switch (name) {
       case 'q':
@@ -51,21 +51,21 @@ export class Position {
   }
 }
 
-/** What is needed of standard input. */
+/** The required subset of standard input. */
 export interface Keyboard extends NodeJS.ReadableStream {
   setRawMode(on: boolean): unknown
 }
 
-/** And of standard output. */
+/** The required subset of standard output. */
 export interface Display extends NodeJS.WritableStream {
   readonly columns: number
   readonly rows: number
 }
 
 /**
- * Shows a screen, and the next one on each key press, until the user quits. The terminal is left as it was found.
+ * Shows a screen and redraws it on each key press until the user quits, then restores the terminal.
  *
- * @param draw the lines of a step's screen, for a terminal of a width and height.
+ * @param draw renders a step's lines for the given terminal size
  */
 export async function walk(
   count: number,

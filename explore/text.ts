@@ -2,16 +2,16 @@ import { styleText } from 'node:util'
 
 export type Colour = 'bold' | 'dim' | 'green' | 'yellow' | 'cyan' | 'inverse'
 
-/** Puts a colour on text, or leaves it alone. */
+/** Applies a color to text, or returns it unchanged. */
 export type Paint = (colour: Colour, text: string) => string
 
-/** For a terminal. */
+/** Colors text for a terminal. */
 export const paint: Paint = (colour, text) => styleText(colour, text, { validateStream: false })
 
-/** For everything else. */
+/** Leaves text unchanged, for any other output. */
 export const plain: Paint = (_colour, text) => text
 
-/** Breaks text between words into lines of `width` at most; all but the first begin with `indent`. */
+/** Wraps text at word boundaries to at most `width` characters. Continuation lines start with `indent`. */
 export function wrap(text: string, width: number, indent = ''): string[] {
   const lines: string[] = []
   let line = ''
@@ -23,7 +23,7 @@ export function wrap(text: string, width: number, indent = ''): string[] {
       line = indent
       empty = true
     }
-    // A word that no line can hold is broken.
+    // Break a word that is too long for any line.
     while (line.length + rest.length > width && line.length < width) {
       const room = width - line.length
       if (!empty) break
@@ -37,7 +37,7 @@ export function wrap(text: string, width: number, indent = ''): string[] {
   return [...lines, line]
 }
 
-/** Exactly `width` characters: filled with blanks, or cut and marked as cut. */
+/** Pads text with spaces, or truncates it with an ellipsis, to exactly `width` characters. */
 export function fit(text: string, width: number): string {
   return text.length > width ? `${text.slice(0, width - 1)}…` : text.padEnd(width)
 }
