@@ -1,12 +1,13 @@
-/** A small map is renewed after this many insertions. */
+/** The underlying Map is replaced after at least this many insertions. */
 const LEAST_INSERTIONS = 64
 
 /**
- * A Map for entries that come and go by the thousands, such as requests in flight.
+ * A Map for short-lived, high-volume entries, such as in-flight requests.
  *
- * V8 gives such a Map a new table every few insertions, and once one table has reached the old generation, it puts all later ones there,
- * too. Each discarded table keeps its entries alive until the next full collection. So requests that ended long ago are copied to the old
- * generation, with everything that they refer to. A new Map begins in the young generation again, so this one is replaced now and then.
+ * V8 reallocates such a Map's table every few insertions, and once one table is promoted to the old generation, all
+ * later ones are allocated there too. Each discarded table keeps its entries alive until the next full collection, so
+ * long-finished requests get promoted along with everything they reference. A new Map starts out in the young
+ * generation again, so this class replaces its Map periodically.
  */
 export class ChurnMap<Key, Value> {
   #map = new Map<Key, Value>()
@@ -21,7 +22,7 @@ export class ChurnMap<Key, Value> {
   }
 
   set(key: Key, value: Value): void {
-    // In proportion to its size, so that the copying takes constant time for each insertion.
+    // Proportional to the size, so that copying takes amortized constant time per insertion.
     if (++this.#insertions >= LEAST_INSERTIONS + 2 * this.#map.size) {
       this.#map = new Map(this.#map)
       this.#insertions = 0
@@ -37,7 +38,10 @@ export class ChurnMap<Key, Value> {
     this.#map.clear()
   }
 
-  /** In the order of insertion. Entries may be deleted meanwhile, but an iterator may miss all changes from the next `set` on. */
+  /**
+   * In insertion order. Entries may be deleted during iteration, but after the next `set`, an iterator may miss all
+   * changes.
+   */
   values(): IterableIterator<Value> {
     return this.#map.values()
   }

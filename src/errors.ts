@@ -6,7 +6,7 @@ export interface LeaderHint {
   readonly term: number
 }
 
-/** The stable codes of all errors of calls. `docs/errors.md` explains each. */
+/** The stable error codes of failed calls. See `docs/errors.md`. */
 export type ErrorCode =
   | 'UNAVAILABLE'
   | 'NOT_LEADER'
@@ -25,8 +25,8 @@ export type ErrorCode =
   | 'LOCKED'
 
 /**
- * The stable reasons that tell errors of one code apart, each with that code. `docs/errors.md` explains them. Add reasons, but never
- * rename one: programs and other nodes go by them.
+ * The stable reasons that distinguish errors with the same code, each mapped to that code. See `docs/errors.md`. Add
+ * reasons as needed, but never rename one: applications and other nodes depend on them.
  */
 export const REASONS = Object.freeze({
   INVALID_REQUEST: 'INVALID_ARGUMENT',
@@ -52,7 +52,7 @@ export const REASONS = Object.freeze({
 export type ErrorReason = keyof typeof REASONS
 
 /**
- * The gRPC status for each code in unary calls, for clients that do not know our codes. Several codes have the same
+ * The gRPC status for each code in unary calls, for clients that do not know Balsa's codes. Several codes share a
  * status; the code itself is in the error detail.
  */
 export const GRPC_STATUS = Object.freeze({
@@ -75,22 +75,22 @@ export const GRPC_STATUS = Object.freeze({
 
 export interface BalsaErrorOptions {
   readonly cause?: unknown
-  /** True if the operation may have happened although the call failed. */
+  /** True if the operation may have taken effect even though the call failed. */
   readonly outcomeUnknown?: boolean
   readonly reason?: ErrorReason | undefined
 }
 
-/** Marks the instances of each class below, in all copies of this module. */
+/** The symbol that brands the instances of each class below, across all copies of this module. */
 const MARKS = new Map<unknown, symbol>()
 
-/** The error of every failed call of Balsa. Tell errors apart by `code`, never by the message. */
+/** The base class for all errors from Balsa calls. Distinguish errors by `code`, never by message. */
 export abstract class BalsaError extends Error {
   abstract readonly code: ErrorCode
   /** True if the same call may succeed later. */
   abstract readonly retryable: boolean
-  /** If true, the operation may or may not have happened. If false, it did not and will not happen. */
+  /** If true, the operation may or may not have taken effect. If false, it did not and never will. */
   readonly outcomeUnknown: boolean
-  /** Tells errors of the same code apart. Undefined if the code says it all. */
+  /** Distinguishes errors with the same code. Undefined if the code is specific enough. */
   readonly reason: ErrorReason | undefined
 
   constructor(message: string, options: BalsaErrorOptions = {}) {
@@ -101,26 +101,26 @@ export abstract class BalsaError extends Error {
   }
 
   /**
-   * Knows the errors of other copies of this module. A program may have several: those of `balsa` and `balsa-client`, and of each the
-   * ES modules and the CommonJS file.
+   * Recognizes errors from other copies of this module. An application may load several: `balsa` and `balsa-client`,
+   * each as ES modules and as CommonJS.
    *
    * @internal
    */
   static override [Symbol.hasInstance](value: unknown): boolean {
     const mark = MARKS.get(this)
-    // A user's own subclass has no mark.
+    // User-defined subclasses have no brand.
     if (mark === undefined) return super[Symbol.hasInstance](value)
     return typeof value === 'object' && value !== null && mark in value
   }
 }
 
-/** No leader is known, no majority can be reached, or no node answers. */
+/** There is no known leader, no reachable majority, or no reachable node. */
 export class UnavailableError extends BalsaError {
   readonly code = 'UNAVAILABLE'
   readonly retryable = true
 }
 
-/** The asked node is not the leader. The client library follows the hint by itself. */
+/** The node that received the request is not the leader. The client library follows the hint automatically. */
 export class NotLeaderError extends BalsaError {
   readonly code = 'NOT_LEADER'
   readonly retryable = true
@@ -132,13 +132,13 @@ export class NotLeaderError extends BalsaError {
   }
 }
 
-/** The call's deadline passed, and the operation did not happen. */
+/** The call's deadline passed, and the operation did not take effect. */
 export class TimeoutError extends BalsaError {
   readonly code = 'TIMEOUT'
   readonly retryable = true
 }
 
-/** The call ended (deadline, abort, lost connection) after a write was sent. The write may have happened. */
+/** The call ended (deadline, abort, lost connection) after a write was sent. The write may have taken effect. */
 export class OutcomeUnknownError extends BalsaError {
   readonly code = 'OUTCOME_UNKNOWN'
   readonly retryable = false
@@ -148,7 +148,7 @@ export class OutcomeUnknownError extends BalsaError {
   }
 }
 
-/** The request itself is wrong: a key too long, a value too large, a condition missing. */
+/** The request is invalid: for example, a key is too long, a value is too large, or a condition is missing. */
 export class InvalidArgumentError extends BalsaError {
   readonly code = 'INVALID_ARGUMENT'
   readonly retryable = false
@@ -158,23 +158,23 @@ export class InvalidArgumentError extends BalsaError {
   }
 }
 
-/** A limit was reached: too many waiting proposals, sessions or bytes. */
+/** A limit was reached, such as on pending writes, sessions or bytes. */
 export class ResourceExhaustedError extends BalsaError {
   readonly code = 'RESOURCE_EXHAUSTED'
   readonly retryable = true
 }
 
-/** The store does not know the session, or no longer does. So nobody can tell whether an earlier try was applied. */
+/** The session is unknown or has expired, so there is no way to know whether an earlier attempt was applied. */
 export class SessionExpiredError extends BalsaError {
   readonly code = 'SESSION_EXPIRED'
   readonly retryable = false
 }
 
-/** The requested revision has been compacted away. */
+/** The requested revision has been compacted. */
 export class CompactedError extends BalsaError {
   readonly code = 'COMPACTED'
   readonly retryable = false
-  /** The oldest revision that could still be read when the node answered. */
+  /** The oldest revision that was still readable when the node responded. */
   readonly oldestRevision: number | undefined
 
   constructor(message: string, options: BalsaErrorOptions & { oldestRevision?: number | undefined } = {}) {
@@ -183,46 +183,50 @@ export class CompactedError extends BalsaError {
   }
 }
 
-/** The data on disk differs from the data that was written. */
+/** The data on disk is corrupt: it differs from what was written. */
 export class DamagedError extends BalsaError {
   readonly code = 'DAMAGED'
   readonly retryable = false
 }
 
-/** The caller ended the call, or the client was closed, before anything was sent. */
+/** The caller aborted the call, or the client was closed, before anything was sent. */
 export class AbortedError extends BalsaError {
   readonly code = 'ABORTED'
   readonly retryable = false
 }
 
-/** The cluster asks who you are, and did not get a user that it knows with the right password. */
+/** The cluster requires authentication, and the credentials are missing or invalid. */
 export class UnauthenticatedError extends BalsaError {
   readonly code = 'UNAUTHENTICATED'
   readonly retryable = false
 }
 
-/** The user lacks a right that the request needs. The message says which. */
+/** The user lacks a permission that the request needs. The message says which one. */
 export class PermissionDeniedError extends BalsaError {
   readonly code = 'PERMISSION_DENIED'
   readonly retryable = false
 }
 
 /**
- * The cluster was restored from a backup, or a new one was forced from what a node had left. Revisions that only the old
- * cluster had mean nothing any more, so a watch cannot go on. Read the present again, and watch from there.
+ * The cluster was restored from a backup, or force-created from a surviving node's data. Revisions that existed only
+ * in the old cluster are no longer meaningful, so a watch cannot continue. Read the current state again, and watch
+ * from there.
  */
 export class RestoredError extends BalsaError {
   readonly code = 'RESTORED'
   readonly retryable = false
 }
 
-/** The endpoints lead to a cluster that has nothing to do with the one that the client has worked with. */
+/** The endpoints point to a cluster that is unrelated to the one this client was using. */
 export class WrongClusterError extends BalsaError {
   readonly code = 'WRONG_CLUSTER'
   readonly retryable = false
 }
 
-/** Somebody else has the lock or leads, and the caller did not want to wait any longer. Only the client library has this error. */
+/**
+ * Another client holds the lock or the leadership, and the caller's wait limit was reached. Only the client library
+ * throws this error.
+ */
 export class LockedError extends BalsaError {
   readonly code = 'LOCKED'
   readonly retryable = true
@@ -235,7 +239,7 @@ export class LockLostError extends AbortedError {
   }
 }
 
-// By names that a minifier keeps, unlike those of classes.
+// Keyed by property name because, unlike class names, those survive minification.
 const MARKED = {
   BalsaError,
   UnavailableError,
@@ -261,7 +265,7 @@ for (const [name, marked] of Object.entries(MARKED)) {
   Object.defineProperty(marked.prototype, mark, { value: true })
 }
 
-/** The reason why a node cannot start or had to stop, with the exit code of its process. */
+/** The reason a node cannot start or had to stop, with the process exit code. */
 export abstract class StopError extends Error {
   abstract readonly exitCode: number
 
@@ -271,22 +275,25 @@ export abstract class StopError extends Error {
   }
 }
 
-/** A setting is wrong. The message says which one, and how to correct it. */
+/** A setting is invalid. The message says which one, and how to fix it. */
 export class ConfigurationError extends StopError {
   readonly exitCode = 2
 }
 
-/** Something that the node needs is not there yet: its address, or the cluster that it joins. Later, the same start may succeed. */
+/**
+ * Something that the node needs is not available yet: its address, or the cluster it is joining. Starting it again
+ * later may succeed.
+ */
 export class NotReadyError extends StopError {
   readonly exitCode = 3
 }
 
-/** The data directory lost or changed something that was synced. The message says what, and what to do. */
+/** Data that was synced to the data directory is missing or corrupt. The message says which data, and what to do. */
 export class DamagedDataError extends StopError {
   readonly exitCode = 4
 }
 
-/** A write to disk failed. It is unknown whether the data was written, so the node stops. */
+/** A disk write failed. The node stops, because it cannot know whether the data was written. */
 export class DiskError extends StopError {
   readonly exitCode = 5
 }
@@ -296,7 +303,7 @@ export class DiskFullError extends StopError {
   readonly exitCode = 6
 }
 
-/** The data directory belongs to another node or cluster, or has another format version. */
+/** The data directory belongs to another node or cluster, or has a different format version. */
 export class WrongDirectoryError extends StopError {
   readonly exitCode = 7
 }
@@ -304,21 +311,25 @@ export class WrongDirectoryError extends StopError {
 /** See `OlderCopyError`. */
 export interface OlderCopyOptions {
   readonly cause?: unknown
-  /** True if the older copy is another node's, and the cluster has continued with it. Default: it is this node's. */
+  /**
+   * True if the older copy belongs to another node, and the cluster has continued from it. Default: it belongs to
+   * this node.
+   */
   readonly leftBehind?: boolean
 }
 
 /**
- * A data directory is an older copy of itself, without the promises that its node has made since. The message says
+ * A data directory is an older copy of itself, and lacks the promises that its node has made since. The message says
  * whose directory it is, and which command explains what to do.
  */
 export class OlderCopyError extends StopError {
   readonly exitCode = 8
   /**
-   * True if the copy is another node's. The cluster has continued with it, without the data in this node's directory.
+   * True if the copy belongs to another node. The cluster has continued from it, without the data in this node's
+   * directory.
    */
   readonly leftBehind: boolean
-  /** The message without the advice. */
+  /** The message without the suggested command. */
   readonly finding: string
 
   constructor(finding: string, options: OlderCopyOptions = {}) {
@@ -328,7 +339,7 @@ export class OlderCopyError extends StopError {
   }
 }
 
-/** An invariant is broken. The node stops before it can do harm. */
+/** An invariant was violated. The node stops before it can do any damage. */
 export class BrokenInvariantError extends StopError {
   readonly exitCode = 70
 }

@@ -4,30 +4,30 @@ const QUANTUM_MS = 1
 interface Flow<Item> {
   readonly key: unknown
   items: Item[]
-  /** The items before this one have been taken. */
+  /** The index of the next item. Earlier items have been dequeued. */
   head: number
   creditMs: number
 }
 
 /**
- * Work that waits for its turn, shared between its sources by cost instead of by arrival. This is deficit round robin as in
- * FQ-CoDel (RFC 8290): a source that had nothing waiting goes ahead of those that have used up their credit. The items of one
- * source keep their order.
+ * A work queue that is shared between sources by cost rather than by arrival order. This is deficit round robin as in
+ * FQ-CoDel (RFC 8290): a source that had nothing queued goes ahead of those that have used up their credit. Each
+ * source's items stay in order.
  */
 export class FairQueue<Item> {
   size = 0
   readonly #flows = new Map<unknown, Flow<Item>>()
-  /** Sets serve as queues: they keep their order, and remove their first element in constant time. */
+  /** Sets serve as queues: they preserve insertion order, and remove their first element in constant time. */
   readonly #fresh = new Set<Flow<Item>>()
   readonly #old = new Set<Flow<Item>>()
   #taken: Flow<Item> | undefined
 
-  /** True if this source has items waiting, or has had its turn lately. */
+  /** True if this source has queued items, or was served recently. */
   has(source: unknown): boolean {
     return this.#flows.has(source)
   }
 
-  /** @param isUrgent whether a new source goes ahead of the busy ones. Default: yes */
+  /** @param isUrgent whether a new source goes ahead of the busy ones. Default: true */
   push(source: unknown, item: Item, isUrgent = true): void {
     let flow = this.#flows.get(source)
     if (flow === undefined) {
@@ -39,7 +39,7 @@ export class FairQueue<Item> {
     this.size++
   }
 
-  /** Removes the item whose turn it is. Call `charge` with the time that it then took. */
+  /** Dequeues the next item. After processing it, call `charge` with the time it took. */
   shift(): Item | undefined {
     while (this.size > 0) {
       const list = this.#fresh.size > 0 ? this.#fresh : this.#old
@@ -47,7 +47,8 @@ export class FairQueue<Item> {
       const isEmpty = flow.head === flow.items.length
       if (flow.creditMs > 0 && !isEmpty) return this.#take(flow)
       list.delete(flow)
-      // An empty flow stays for a round, and until its debt is paid. Otherwise it would always come back as a new one.
+      // An empty flow is kept for one round, and until its debt is paid. Otherwise it would always return as a new
+      // flow.
       if (isEmpty && flow.creditMs > 0 && list === this.#old) this.#flows.delete(flow.key)
       else this.#old.add(flow)
       if (flow.creditMs <= 0) flow.creditMs += QUANTUM_MS
@@ -55,12 +56,12 @@ export class FairQueue<Item> {
     return undefined
   }
 
-  /** Charges the source of the item that was removed last. */
+  /** Charges the source of the most recently dequeued item. */
   charge(milliseconds: number): void {
     if (this.#taken !== undefined) this.#taken.creditMs -= milliseconds
   }
 
-  /** Removes and returns all items, and forgets what the sources have used. */
+  /** Removes and returns all items, and resets every source's credit. */
   clear(): Item[] {
     const all = [...this.#flows.values()].flatMap(({ items, head }) => items.slice(head))
     this.#flows.clear()

@@ -1,13 +1,14 @@
 import { TextError } from './text.ts'
 
-/** Matches an escape in a JSON string. The group is half of a surrogate pair without the other half. */
+/** Matches an escape in a JSON string. The capture group is an unpaired surrogate. */
 const ESCAPE = /\\(?:u[Dd][89ABab]..\\u[Dd][C-Fc-f]..|(u[Dd][89A-Fa-f]..)|.)/gs
 
 /**
- * Parses JSON. Half of a surrogate pair, such as "\ud83d", is refused: in UTF-8 every one would become the same character.
+ * Parses JSON. Unpaired surrogates such as "\ud83d" are rejected, because UTF-8 encoding would turn them all into the
+ * same character.
  *
- * @param line the number of the text's first line
- * @throws SyntaxError if it is not JSON, TextError if it has half a pair
+ * @param line the line number at which the text starts
+ * @throws SyntaxError if it is not JSON, TextError if it contains an unpaired surrogate
  */
 export function parseJson(text: string, line = 1): unknown {
   const value: unknown = JSON.parse(text)
@@ -19,36 +20,37 @@ export function parseJson(text: string, line = 1): unknown {
   return value
 }
 
-/** The text of a JSON object, and the line in which it begins. */
+/** The text of a JSON object, and the line on which it starts. */
 export interface JsonPart {
   readonly text: string
   readonly line: number
 }
 
-/** The longest object, in characters. Far more than an entry can have. */
+/** The maximum object length, in characters. Far larger than any entry. */
 const LONGEST_PART = 128 * 1024 * 1024
 
 const [LINE_BREAK, SPACE, QUOTE, COMMA, COLON] = [10, 32, 34, 44, 58]
 const [OPEN_LIST, BACKSLASH, CLOSE_LIST, OPEN, CLOSE] = [91, 92, 93, 123, 125]
-/** Also between files that were joined. */
+/** Can also appear between concatenated files. */
 const BYTE_ORDER_MARK = 0xfeff
 
 /**
- * Splits a text into JSON objects: one a line, or over several lines as `jq` writes them, or in one array as `jq -s` does. It does not
- * parse them. What is no object is returned as it is, up to the end of its line at most.
+ * Splits text into JSON objects without parsing them. They may be one per line, span several lines (as from `jq`), or
+ * be in one array (as from `jq -s`). Anything that is not an object is returned as is, up to at most the end of its
+ * line.
  */
 export class JsonSplitter {
-  /** The beginning of an object whose end has not come. */
+  /** The start of an object whose end has not arrived yet. */
   #begun = ''
   #begunAt = 0
   #line = 1
-  /** The number of open brackets within the object. */
+  /** The bracket nesting depth within the current object. */
   #depth = 0
   #inString = false
   #isEscaped = false
-  /** True within an array of objects. */
+  /** True inside an array of objects. */
   #inList = false
-  /** The last character outside of strings that was no space. */
+  /** The last non-whitespace character outside a string. */
   #previous = 0
   readonly #isEnvelope: ((head: string) => boolean) | undefined
   /** The start of the envelope whose array is being split. */
@@ -62,7 +64,7 @@ export class JsonSplitter {
     this.#isEnvelope = isEnvelope
   }
 
-  /** Returns the objects that end in the next piece of the text. */
+  /** Returns the objects that end in this chunk of text. */
   split(text: string): JsonPart[] {
     const parts: JsonPart[] = []
     let from = 0
@@ -75,12 +77,12 @@ export class JsonSplitter {
         continue
       }
       if (code <= SPACE || code === BYTE_ORDER_MARK) {
-        // No string goes over the end of a line. So an object that lacks a quote does not swallow all that follow.
+        // Strings cannot span lines, so an object with a missing quote does not swallow all the following ones.
         if (this.#inString) parts.push(this.#finish(text.slice(from, at)))
         if (code === LINE_BREAK) this.#line++
         continue
       }
-      // Nor does an object that lacks its end: within one, another one comes after one of these.
+      // Nor does an unterminated object: a nested object can only follow one of these characters.
       if (code === OPEN && this.#depth > 0 && ![COLON, COMMA, OPEN_LIST].includes(this.#previous))
         parts.push(this.#finish(text.slice(from, at)))
       this.#previous = code
@@ -96,7 +98,7 @@ export class JsonSplitter {
           this.#depth = 1
           this.#envelope = undefined
         } else if (this.#envelope !== undefined && 'null'.includes(text[at]!)) {
-          // Letter by letter, because a piece can end in the middle of the word.
+          // Letter by letter, because a chunk can end in the middle of the word.
           continue
         } else if (code === OPEN) {
           from = at
@@ -128,7 +130,7 @@ export class JsonSplitter {
     return parts
   }
 
-  /** Returns what has no end: an object or an array that was cut off. */
+  /** Returns any unterminated object or array at the end of the input. */
   end(): JsonPart[] {
     if (this.#depth > 0) return [this.#finish('')]
     return this.#inList ? [{ text: '[', line: this.#line }] : []

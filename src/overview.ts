@@ -1,28 +1,28 @@
-// The figures and words that describe a cluster. `balsa status`, `balsa top` and the console share them, so that they
-// agree. This file runs in browsers, too.
+// The metrics and text that describe a cluster. They are shared by `balsa status`, `balsa top` and the console to
+// keep them consistent. This file also runs in browsers.
 
-/** A node keeps its activity for this long, in milliseconds. */
+/** How long a node retains its activity samples, in milliseconds. */
 export const ACTIVITY_KEPT_MS = 300_000
 
-/** The work of a node in one second. Latencies are those of the last ten seconds, and 0 if nothing was timed. */
+/** A node's activity during one second. Latencies cover the last ten seconds, and are 0 if nothing was measured. */
 export interface NodeActivity {
   /** The time since that second ended. */
   readonly ageMs: number
-  /** A request that a node forwards counts there and at the leader. */
+  /** A forwarded request is counted on both the forwarding node and the leader. */
   readonly readsPerSecond: number
   readonly writesPerSecond: number
   readonly failuresPerSecond: number
   readonly requestP50Micros: number
   readonly requestP99Micros: number
-  /** The time until a write of the log is on disk. */
+  /** The time it takes for a log write to reach the disk. */
   readonly syncP99Micros: number
-  /** Processor time in thousandths of a core. */
+  /** CPU usage, in thousandths of a core. */
   readonly millicores: number
   /** The resident memory of the process. */
   readonly memoryBytes: number
 }
 
-/** The name of a figure of a node's activity. */
+/** The name of an activity metric. */
 export type Figure = Exclude<keyof NodeActivity, 'ageMs'>
 
 const FORMATS: Readonly<Record<Figure, (value: number) => string>> = Object.freeze({
@@ -36,18 +36,18 @@ const FORMATS: Readonly<Record<Figure, (value: number) => string>> = Object.free
   memoryBytes: formatBytes,
 })
 
-/** Returns a figure, or undefined if it was not measured. */
+/** Returns a metric's value, or undefined if it was not measured. */
 export function figureOf(activity: NodeActivity | undefined, figure: Figure): number | undefined {
   const value = activity?.[figure]
   return value === 0 && FORMATS[figure] === formatMicros ? undefined : value
 }
 
-/** Formats a figure with its unit. One that was not measured is a dash. */
+/** Formats a metric with its unit, or as a dash if it was not measured. */
 export function formatFigure(figure: Figure, value: number | undefined): string {
   return value === undefined ? '-' : FORMATS[figure](value)
 }
 
-/** Formats a number with commas between the thousands. */
+/** Formats a number with thousands separators. */
 export function formatCount(count: number): string {
   return count.toLocaleString('en-US')
 }
@@ -64,7 +64,7 @@ export function formatBytes(count: number): string {
   return `${unit === 0 ? value : value.toPrecision(3)} ${units[unit]}`
 }
 
-/** Keeps two digits: a quantile of a histogram is no more exact. */
+/** Rounds to two significant digits, since a histogram quantile is no more precise than that. */
 function formatMicros(micros: number): string {
   const rounded = Number(micros.toPrecision(2))
   return rounded < 1e6 ? `${rounded / 1000} ms` : `${rounded / 1e6} s`
@@ -74,7 +74,7 @@ function formatMicros(micros: number): string {
 export type Condition =
   'serving' | 'connected' | 'unreachable' | 'no leader' | 'disk low' | 'memory low' | 'alarm'
 
-/** Shortens the sentence in which a node tells its health. */
+/** Reduces a node's health message to a `Condition`. */
 export function conditionOf({ reachable, health }: { reachable: boolean; health: string }): Condition {
   if (!reachable) return 'unreachable'
   if (health === 'serving') return health
@@ -84,7 +84,7 @@ export function conditionOf({ reachable, health }: { reachable: boolean; health:
   return health.startsWith('low on disk') ? 'disk low' : 'alarm'
 }
 
-/** The advice for each trouble of a single node. Commands stand in back-ticks. */
+/** The suggested fix for each node condition. Commands are in backticks. */
 export const CURES: Readonly<Partial<Record<Condition, string>>> = Object.freeze({
   unreachable:
     'Check the log of each unreachable node, and restart it. If it is permanently lost, replace it: see `balsa help members`.',
@@ -96,7 +96,7 @@ export const CURES: Readonly<Partial<Record<Condition, string>>> = Object.freeze
     'Delete keys, run `balsa compact`, or restart the affected node with a higher memory limit.',
 })
 
-/** A node's own account of the replication: a part of its status. */
+/** The replication state that a node reports as part of its status. */
 interface Account {
   readonly id: string
   readonly role: string
@@ -112,7 +112,8 @@ interface Account {
 }
 
 /**
- * The node that says it leads the newest term. Otherwise the one that its followers name, unless that node denies it.
+ * Returns the node that claims to be the leader of the newest term. Otherwise returns the leader named by its
+ * followers, unless that node denies it.
  */
 export function leaderOf(answers: readonly Account[], term: number): string | null {
   const newest = answers.filter((answer) => answer.term === term)
@@ -122,18 +123,20 @@ export function leaderOf(answers: readonly Account[], term: number): string | nu
   return newest.find((answer) => answer.leader !== '' && !ids.has(answer.leader))?.leader ?? null
 }
 
-/** The number of the leader's entries that a follower has not confirmed. Undefined unless the leader tells it. */
+/**
+ * The number of the leader's entries that a follower has not acknowledged. Undefined unless the leader reports it.
+ */
 export function lagOf(id: string, leader: Account | undefined): number | undefined {
   const follower = leader?.peers.find((peer) => peer.id === id && peer.progress !== '')
   return leader && follower && lagBehind(leader.lastIndex, follower.matchIndex, follower.connected)
 }
 
-/** A new leader assumes that a follower has nothing. If it has not reached it since, that is no lag, but unknown. */
+/** A new leader assumes that a follower has no entries. Until it reaches the follower, the lag is unknown. */
 export function lagBehind(lastIndex: number, matchIndex: number, isConnected: boolean): number | undefined {
   return matchIndex > 0 || isConnected ? lastIndex - matchIndex : undefined
 }
 
-/** Says who leads, and how many nodes answer. */
+/** Summarizes which node is the leader, and how many nodes are reachable. */
 export function summaryOf(cluster: {
   readonly leader: string | null
   readonly term: number
@@ -149,12 +152,12 @@ export function summaryOf(cluster: {
 /** Something that needs an operator's attention. */
 export interface Problem {
   readonly kind: Exclude<Condition, 'serving'> | 'certificate' | 'stray endpoint' | 'archive' | 'standby'
-  /** The id of the affected node. Absent for a problem of the whole cluster, or if the id is unknown. */
+  /** The id of the affected node. Absent for a cluster-wide problem, or if the id is unknown. */
   readonly node?: string
   readonly message: string
 }
 
-/** The parts of a cluster's status that show its problems. */
+/** The parts of a cluster's status that reveal problems. */
 interface ClusterHealth<Archive = ArchiveProgress, Follow = FollowProgress> {
   readonly leader: string | null
   readonly nodes: readonly {
@@ -169,8 +172,8 @@ interface ClusterHealth<Archive = ArchiveProgress, Follow = FollowProgress> {
 }
 
 /**
- * Lists what is wrong with a cluster, for `balsa status`, `balsa top` and the console. The metrics behind the alerts use the
- * same conditions. A new kind of problem needs an alert in deploy/monitoring, which a test checks.
+ * Lists a cluster's problems, for `balsa status`, `balsa top` and the console. The metrics behind the alerts use the
+ * same conditions. A new kind of problem needs an alert in deploy/monitoring, which a test enforces.
  */
 export function problemsOf(cluster: ClusterHealth): Problem[] {
   const problems: Problem[] = []
@@ -195,7 +198,7 @@ export function problemsOf(cluster: ClusterHealth): Problem[] {
   return problems
 }
 
-/** A part of `ArchiveStatus`, which documents the fields. */
+/** A subset of `ArchiveStatus`, which documents the fields. */
 interface ArchiveProgress {
   readonly location: string
   readonly lagMs: number
@@ -206,7 +209,7 @@ interface ArchiveProgress {
   readonly warning: string
 }
 
-/** The state of the archive as the leader sees it; undefined if there is no archive. */
+/** The archive's status according to the leader; undefined if there is no archive. */
 export function archiveOf<Archive extends ArchiveProgress>({
   leader,
   nodes,
@@ -222,7 +225,7 @@ export function isArchiveFailing({ error, behindMs, lagMs }: ArchiveProgress): b
   return error !== '' || behindMs > lagMs
 }
 
-/** The progress of the archive, in a sentence or two. */
+/** Describes the archive's progress in a sentence or two. */
 export function archiveInWords({
   location,
   revision,
@@ -245,13 +248,13 @@ const UNITS = Object.freeze([
   ['s', 1000],
 ] as const)
 
-/** A duration as the options take it, such as `1.5h`. */
+/** Formats a duration in command-line syntax, such as `1.5h`. */
 export function formatDuration(ms: number): string {
   const [unit, size] = UNITS.find(([, each]) => ms >= each) ?? ['ms', 1]
   return `${Number((ms / size).toFixed(1))}${unit}`
 }
 
-/** A part of `FollowStatus`, which documents the fields. */
+/** A subset of `FollowStatus`, which documents the fields. */
 interface FollowProgress {
   readonly source: string
   readonly prefix: string
@@ -263,7 +266,7 @@ interface FollowProgress {
   readonly stopped?: boolean
 }
 
-/** The progress of a standby as its leader reports it; undefined if the cluster is not a standby, or has no leader. */
+/** A standby's progress according to its leader; undefined if the cluster is not a standby, or has no leader. */
 export function followStatusOf<Follow>({
   leader,
   nodes,
@@ -276,7 +279,7 @@ export function isStandbyFailing({ error }: FollowProgress): boolean {
   return error !== ''
 }
 
-/** The threshold of the alert BalsaStandbyBehind, in milliseconds. */
+/** The threshold for the BalsaStandbyBehind alert, in milliseconds. */
 export const MAX_STANDBY_LAG_MS = 60_000
 
 /** True if a standby is further behind than it should be. */
@@ -284,7 +287,7 @@ export function isStandbyLate({ lagMs }: FollowProgress): boolean {
   return lagMs > MAX_STANDBY_LAG_MS
 }
 
-/** Says what a standby follows, and how far behind it is. */
+/** Describes what a standby follows, and how far behind it is. */
 export function followInWords({
   source,
   prefix,

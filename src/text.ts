@@ -1,17 +1,21 @@
 import { isUtf8 } from 'node:buffer'
 import { TextDecoder } from 'node:util'
 
-// Text as people save it: in UTF-8 with or without a byte order mark, or in UTF-16, as PowerShell and old editors do. Anything else is
-// refused. Decoded as UTF-8, it would look right but be garbled, and different keys could become equal.
+// Decodes text files as commonly saved: UTF-8 with or without a byte order mark, or UTF-16, as written by PowerShell
+// and old editors. Anything else is rejected: decoded as UTF-8, it would look plausible but be garbled, and distinct
+// keys could become equal.
 
-/** Text that cannot be read. The message begins with the line. */
+/** Text that cannot be decoded. The message starts with the line number. */
 export class TextError extends Error {
   override readonly name = 'TextError'
 }
 
 type Encoding = 'utf-8' | 'utf-16le' | 'utf-16be' | 'utf-32'
 
-/** Finds the encoding by the first bytes: by a byte order mark or, because no text begins with U+0000, by where the zeros are. */
+/**
+ * Detects the encoding from the first bytes: from a byte order mark or, because no text starts with U+0000, from the
+ * positions of zero bytes.
+ */
 export function encodingOf(bytes: Uint8Array): Encoding {
   const [a, b, c, d] = bytes
   if ((a === 0 && b === 0) || (c === 0 && d === 0)) return 'utf-32'
@@ -19,17 +23,17 @@ export function encodingOf(bytes: Uint8Array): Encoding {
   return (a === 0xfe && b === 0xff) || (a === 0 && b !== undefined) ? 'utf-16be' : 'utf-8'
 }
 
-/** Decodes a text that arrives in pieces. */
+/** Decodes text that arrives in chunks. */
 export class TextReader {
-  /** Bytes that were read, but not decoded: the first bytes until they tell the encoding, or the beginning of a character. */
+  /** Bytes read but not decoded yet: either the first bytes, until the encoding is known, or a partial character. */
   #rest: Uint8Array = new Uint8Array(0)
   #encoding: Encoding | undefined
   #wide: TextDecoder | undefined
   #hasBegun = false
-  /** The line in which the next piece begins. */
+  /** The line on which the next chunk starts. */
   #line = 1
 
-  /** Decodes the next bytes as far as they are whole characters. Throws TextError. */
+  /** Decodes the next chunk, up to the last complete character. Throws TextError. */
   read(bytes: Uint8Array): string {
     const found = this.#rest.length === 0 ? bytes : Buffer.concat([this.#rest, bytes])
     if (this.#encoding !== undefined || tellEncoding(found)) return this.#decode(found, false)
@@ -37,7 +41,7 @@ export class TextReader {
     return ''
   }
 
-  /** Returns what is left. Throws TextError if the text ends within a character. */
+  /** Returns the remaining text. Throws TextError if the input ends in the middle of a character. */
   end(): string {
     return this.#decode(this.#rest, true)
   }
@@ -76,18 +80,20 @@ export class TextReader {
   }
 }
 
-/** Decodes a whole text. Throws TextError. */
+/** Decodes a complete input. Throws TextError. */
 export function textIn(bytes: Uint8Array): string {
   const reader = new TextReader()
   return reader.read(bytes) + reader.end()
 }
 
-/** True if these first bytes tell the encoding. Two of UTF-8 do, so that a short line is not kept back. */
+/**
+ * True if these first bytes determine the encoding. Two are enough for UTF-8, so that a short line is not held back.
+ */
 function tellEncoding([a = 0, b = 0, , d]: Uint8Array): boolean {
   return d !== undefined || (a !== 0 && a < 0xfe && b !== 0)
 }
 
-/** The number of bytes at the end that begin a character of UTF-8 without ending it. */
+/** The number of trailing bytes that form an incomplete UTF-8 character. */
 function unfinishedBytes(bytes: Uint8Array): number {
   for (let count = 1; count <= Math.min(3, bytes.length); count++) {
     const byte = bytes[bytes.length - count]!
