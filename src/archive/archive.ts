@@ -19,21 +19,27 @@ import { revisionsIn } from './overlaps.ts'
 import { decodeSegment, encodeSegment, type Records } from './segment.ts'
 import { MissingObjectError, type Content, type ObjectStore } from './stores/object-store.ts'
 
-/** A reader that gets no further with this many listings takes a gap for real. */
+/** The number of consecutive listings without progress after which a reader treats a gap as real. */
 const LISTINGS = 4
 
-/** The parts that a simulation replaces. */
+/** Dependencies that a simulation can replace. */
 export interface ArchiveOptions {
   readonly compression?: Compression
   readonly randomBytes?: (count: number) => Uint8Array
 }
 
-/** The archive of one cluster: a folder of bases and segments. Any number of readers and writers may use it at once. */
+/**
+ * One cluster's archive: a directory of bases and segments. Any number of readers and writers may use it
+ * concurrently.
+ */
 export class Archive {
   readonly store: ObjectStore
-  /** Empty if the store is the cluster's folder itself. */
+  /** Empty if the store's root is the cluster's directory. */
   readonly folder: string
-  /** The segments without changes that this object has written or seen, and not deleted. Their loss leaves no gap in the names. */
+  /**
+   * The event-only segments that this instance has written or seen, and not deleted. They are tracked because losing
+   * one leaves no gap in the object names.
+   */
   readonly #expected = new Set<string>()
   readonly #compression: Compression
   readonly #randomBytes: (count: number) => Uint8Array
@@ -45,7 +51,7 @@ export class Archive {
     this.folder = folder
   }
 
-  /** The path or URL of the cluster's folder. */
+  /** The path or URL of the cluster's directory. */
   get location(): string {
     return this.folder === '' ? this.store.location : `${this.store.location}/${this.folder}`
   }
@@ -54,7 +60,10 @@ export class Archive {
     return catalogOf(await this.store.list(this.folder))
   }
 
-  /** Like `catalog`, and tells if a segment of leases and users has disappeared since the last call. */
+  /**
+   * Like `catalog`, but also reports whether an event-only segment (leases and users) has disappeared since the last
+   * call.
+   */
   async audit(): Promise<{ readonly catalog: Catalog; readonly hasLostEvents: boolean }> {
     const missing = new Set(this.#expected)
     const catalog = await this.catalog()
@@ -66,7 +75,7 @@ export class Archive {
     return { catalog, hasLostEvents: missing.size > 0 }
   }
 
-  /** Deletes an object that another one has replaced. */
+  /** Deletes an object that has been superseded. */
   async delete(name: string): Promise<void> {
     this.#expected.delete(name)
     await this.store.delete(name)
@@ -96,14 +105,14 @@ export class Archive {
     throw damagedBackup(name, 'the header is missing')
   }
 
-  /** Stores all records of a span, in order. Readers hold a compressed segment in memory: keep it to some MiB. */
+  /** Stores all records of a span, in order. Readers hold a compressed segment in memory, so keep it to a few MiB. */
   async writeSegment(span: Span & Pick<Segment, 'timeMs'>, records: Records): Promise<void> {
     const name = posix.join(this.folder, segmentName(span, span.timeMs, this.#randomBytes(6)))
     await this.store.put(name, encodeSegment(span, records, this.#compression))
     if (span.first > span.last) this.#expected.add(name)
   }
 
-  /** Reads one segment. Throws DamagedDataError, or MissingObjectError if it was merged meanwhile. */
+  /** Reads one segment. Throws DamagedDataError, or MissingObjectError if it has since been merged. */
   async *readSegment(segment: Segment): AsyncGenerator<RevisionRecord, undefined> {
     const pieces: Uint8Array[] = []
     for await (const piece of this.store.get(segment.name)) pieces.push(piece)
@@ -116,10 +125,10 @@ export class Archive {
   }
 
   /**
-   * Reads the records that lead from the state at revision `from` to that at `to`, each once and in order. Of `from` itself, these
-   * are only the records without changes. Throws DamagedDataError if some are missing.
+   * Reads the records that take the state from revision `from` to revision `to`, in order and without duplicates. At
+   * `from` itself, only records without changes are included. Throws DamagedDataError if any are missing.
    *
-   * @param fromMs the time of the state at `from`. Damage to an older segment that ends there does not matter
+   * @param fromMs the time of the state at `from`. Damage to an older segment that ends at `from` is ignored
    */
   async *records(from: number, to: number, fromMs = 0): AsyncGenerator<RevisionRecord> {
     const read = (segment: Segment): AsyncGenerator<RevisionRecord, undefined> => {
@@ -127,7 +136,7 @@ export class Archive {
       return segment.last === from && segment.timeMs < fromMs ? unlessDamaged(records) : records
     }
     let next = from
-    // Segments may be merged while they are listed or read. A new listing shows where their records went.
+    // Segments may be merged while they are being listed or read. Listing again finds the merged segment.
     for (let listings = 1; ; listings++) {
       const catalog = await this.catalog()
       const reach = reachOf(catalog, Math.max(from, next - 1))
@@ -156,13 +165,15 @@ export class Archive {
   }
 }
 
-/** Finds the archives that have a base: the store itself if it is a cluster's folder, or else the folders in it. */
+/**
+ * Finds the archives that have a base: the store itself if it is a cluster's directory, otherwise its subdirectories.
+ */
 export async function clustersIn(store: ObjectStore): Promise<Archive[]> {
   const itself = new Archive(store, '')
   if ((await itself.catalog()).bases.length > 0) return [itself]
   const archives: Archive[] = []
   for (const folder of (await store.folders()).sort()) {
-    // Only root may look into this one, at the top of a volume.
+    // Found at the top of a volume, and readable only by root.
     if (folder === 'lost+found') continue
     const archive = new Archive(store, folder)
     if ((await archive.catalog()).bases.length > 0) archives.push(archive)

@@ -3,26 +3,29 @@ import type { StoredObject } from './stores/object-store.ts'
 /** A compressed backup. */
 export interface Base extends StoredObject {
   readonly revision: number
-  /** The time of day, in milliseconds since 1970, by which the cluster had reached that revision. */
+  /** The wall-clock time by which the cluster had reached that revision, in milliseconds since the Unix epoch. */
   readonly timeMs: number
 }
 
-/** The revisions from `first` to `last`, both included. */
+/** The revisions from `first` to `last`, inclusive. */
 export interface Span {
   readonly first: number
   readonly last: number
 }
 
 /**
- * The records of all revisions of a span. Records without changes may also be of the revision before it; a segment that has
- * only these has `first` = `last` + 1.
+ * The records of all revisions in a span. Records without changes may also belong to the revision just before the
+ * span. A segment that contains only such records has `first` = `last` + 1.
  */
 export interface Segment extends StoredObject, Span {
-  /** The time of day, in milliseconds since 1970, by which all of it had happened. */
+  /** The wall-clock time by which everything in the segment had happened, in milliseconds since the Unix epoch. */
   readonly timeMs: number
 }
 
-/** The contents of a cluster's archive, oldest first. It comes from the names of the objects: there is no index that could be wrong. */
+/**
+ * The contents of a cluster's archive, oldest first. It is derived from the object names, so there is no index to get
+ * out of sync.
+ */
 export interface Catalog {
   readonly bases: readonly Base[]
   readonly segments: readonly Segment[]
@@ -31,17 +34,19 @@ export interface Catalog {
 const BASE = /(?:^|\/)base-(\d{16})-(\d{13})-[\da-f]{12}\.gz$/
 const SEGMENT = /(?:^|\/)changes-(\d{16})-(\d{16})-(\d{13})-[\da-f]{12}\.seg$/
 
-/** Makes a new name for a base, with six random bytes. */
+/** Builds a unique name for a base from six random bytes. */
 export function baseName(revision: number, timeMs: number, random: Uint8Array): string {
   return `base-${digits(revision, 16)}-${stamp(timeMs, random)}.gz`
 }
 
-/** Makes a new name for a segment, with six random bytes. */
+/** Builds a unique name for a segment from six random bytes. */
 export function segmentName({ first, last }: Span, timeMs: number, random: Uint8Array): string {
   return `changes-${digits(first, 16)}-${digits(last, 16)}-${stamp(timeMs, random)}.seg`
 }
 
-/** No name is used twice, so a late deletion by a former leader cannot hit what its successor wrote. */
+/**
+ * Names are never reused, so a delayed delete from a former leader cannot remove an object that its successor wrote.
+ */
 function stamp(timeMs: number, random: Uint8Array): string {
   return `${digits(Math.ceil(timeMs), 13)}-${Buffer.from(random).toString('hex')}`
 }
@@ -50,7 +55,7 @@ function digits(value: number, count: number): string {
   return String(value).padStart(count, '0')
 }
 
-/** Makes the catalog of a listing. Other people's objects are left out, and so are never deleted. */
+/** Builds a catalog from a listing. Unrecognized objects are ignored, so they are never deleted. */
 export function catalogOf(objects: readonly StoredObject[]): Catalog {
   const bases: Base[] = []
   const segments: Segment[] = []
@@ -63,7 +68,7 @@ export function catalogOf(objects: readonly StoredObject[]): Catalog {
   return { bases, segments }
 }
 
-/** Finds the last revision to which the segments lead from this one without a gap. */
+/** Returns the last revision that the segments reach from `revision` without a gap. */
 export function reachOf({ segments }: Catalog, revision: number): number {
   return segments.reduce(
     (reach, { first, last }) => (first <= reach + 1 ? Math.max(reach, last) : reach),
@@ -71,7 +76,7 @@ export function reachOf({ segments }: Catalog, revision: number): number {
   )
 }
 
-/** Lists the revisions that can be restored, oldest first. Between two spans, changes are missing. */
+/** Lists the restorable revisions, oldest first. The changes between two spans are missing. */
 export function spansOf(catalog: Catalog): Span[] {
   const spans: Span[] = []
   for (const { revision } of catalog.bases)

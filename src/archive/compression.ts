@@ -3,7 +3,7 @@ import { promisify } from 'node:util'
 import { constants, createGunzip, createGzip, deflateRaw, inflateRaw } from 'node:zlib'
 import type { Content } from './stores/object-store.ts'
 
-/** The compression of segment blocks and of bases. A simulation replaces it, because zlib runs on other threads. */
+/** Compresses segment blocks and bases. Simulations replace it, because zlib runs on other threads. */
 export interface Compression {
   deflate(block: Buffer): Promise<Buffer>
   inflate(block: Buffer): Promise<Buffer>
@@ -13,7 +13,7 @@ export interface Compression {
 
 const OPTIONS = Object.freeze({ level: constants.Z_BEST_SPEED, chunkSize: 256 * 1024 })
 
-/** The compression of the stored formats. */
+/** The compression used by the stored formats. */
 export const ZLIB: Compression = Object.freeze({
   deflate: (block: Buffer) => promisify(deflateRaw)(block, OPTIONS),
   inflate: (block: Buffer) => promisify(inflateRaw)(block, OPTIONS),
@@ -21,7 +21,7 @@ export const ZLIB: Compression = Object.freeze({
   gunzip: (content: Content) => through(content, createGunzip),
 })
 
-/** Errors reach whoever reads the result, so the callback has nothing to do. */
+/** Errors propagate to the consumer of the result, so the pipeline callback is empty. */
 async function* through(
   content: Content,
   create: (options: object) => Transform,

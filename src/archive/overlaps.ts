@@ -7,9 +7,9 @@ interface Cursor {
 }
 
 /**
- * Reads segments that may overlap as one sequence, and yields all records of one revision at a time.
+ * Reads possibly overlapping segments as one sequence, yielding all records of one revision at a time.
  *
- * @param segments in the order of the catalog
+ * @param segments in catalog order
  */
 export async function* revisionsIn(
   segments: readonly Segment[],
@@ -37,8 +37,8 @@ export async function* revisionsIn(
 }
 
 /**
- * Unites the copies of a revision. They agree on its changes and on numbered events, but only one writer may have known their
- * times. Events without a number are all kept, in the order of their times.
+ * Merges the copies of a revision. They agree on its changes and on numbered events, but possibly only one writer
+ * knew the timestamps. All unnumbered events are kept, in timestamp order.
  */
 function united(copies: readonly RevisionRecord[][]): RevisionRecord[] {
   const candidates = copies.map((copy) => copy.filter(hasChanges)).filter((parts) => parts.length > 0)
@@ -48,7 +48,8 @@ function united(copies: readonly RevisionRecord[][]): RevisionRecord[] {
   let promotion: RevisionRecord | undefined
   let latestMs = 0
   for (const record of copies.flat()) {
-    // A record without a time stays behind those that were written before it. Else older rights would replace it.
+    // A record without a timestamp sorts after those written before it. Otherwise, older permissions would overwrite
+    // it.
     const { sequence, timeMs = latestMs } = record
     latestMs = Math.max(latestMs, timeMs)
     if (record.promotedTo !== undefined) promotion = record

@@ -9,12 +9,16 @@ export type Records = Iterable<RevisionRecord> | AsyncIterable<RevisionRecord>
 const FORMAT = 1
 const HASH_BYTES = 32
 
-/** Records are compressed in blocks of about this size. Between two blocks, the event loop has a turn. */
+/**
+ * The approximate size of a compressed block of records, before compression. The encoder yields to the event loop
+ * between blocks.
+ */
 const BLOCK_BYTES = 128 * 1024
 
 /**
- * Encodes a segment: the lines `balsa changes 1` and `FIRST LAST`, deflated blocks of records, and the SHA-256 of all that. Each
- * block and each record comes after its length. The records must be in order, and each revision whole.
+ * Encodes a segment: the lines `balsa changes 1` and `FIRST LAST`, deflated blocks of records, and a SHA-256 of
+ * everything before it. Blocks and records are length-prefixed. The records must be in order, and every revision must
+ * be complete.
  */
 export async function* encodeSegment(
   span: Span,
@@ -54,9 +58,10 @@ async function* blocksOf({ first, last }: Span, records: Records): AsyncGenerato
 }
 
 /**
- * Decodes a segment, after checking all of it. Throws DamagedDataError, or WrongDirectoryError for a format of a later version.
+ * Verifies a whole segment, then decodes it. Throws DamagedDataError, or WrongDirectoryError if a newer version wrote
+ * it in an unknown format.
  *
- * @param name the name of the object, for messages
+ * @param name the object name, for messages
  */
 export async function* decodeSegment(
   bytes: Buffer,

@@ -7,21 +7,25 @@ import type { Base, Catalog, Segment } from './catalog.ts'
 import { revisionsIn } from './overlaps.ts'
 import { MissingObjectError } from './stores/object-store.ts'
 
-// An object is deleted only after another one that replaces it is stored. So all of this may stop at any point, or run twice at once.
+// An object is deleted only after its replacement is stored, so everything here can safely be interrupted or run
+// concurrently.
 
 const MINUTE_MS = 60_000
 const HOUR_MS = 60 * MINUTE_MS
 const DAY_MS = 24 * HOUR_MS
 const MIB = 1024 * 1024
 
-/** A segment of this size takes longer to replay than to ask for, so merging it would gain little. */
+/** A segment of this size takes longer to replay than to request, so merging it would gain little. */
 const SMALL_BYTES = MIB / 4
 const MERGED_BYTES = 4 * MIB
 
-/** Fewer changes than this are replayed too quickly to be worth a new base. */
+/** Below this size, changes replay too quickly to justify a new base. */
 const REPLAY_BYTES = 32 * MIB
 
-/** Tells if a new base is due: because the changes since the last one outweigh it, or so that old ones can go in time. */
+/**
+ * True if a new base is due, either because the changes since the last base outweigh it, or so that old objects can
+ * be pruned on schedule.
+ */
 export function isBaseDue({ bases, segments }: Catalog, nowMs: number, keepMs: number): boolean {
   const base = bases.at(-1)
   if (base === undefined) return true
@@ -33,7 +37,10 @@ export function isBaseDue({ bases, segments }: Catalog, nowMs: number, keepMs: n
   )
 }
 
-/** Merges the small segments of each past minute, and later those of each past hour. In the end, throws the newest damage. */
+/**
+ * Merges the small segments of each past minute, and later those of each past hour. If it finds damage, it finishes
+ * first and then throws the most recent error.
+ */
 export async function mergeSegments(archive: Archive, nowMs: number): Promise<void> {
   const failures: unknown[] = []
   for (const run of runsOf(await archive.catalog(), nowMs)) {
@@ -43,7 +50,7 @@ export async function mergeSegments(archive: Archive, nowMs: number): Promise<vo
       await archive.writeSegment({ first: run[0]!.first, last, timeMs }, recordsOf(archive, run))
       for (const { name } of run) await archive.delete(name)
     } catch (error) {
-      // Damage must not keep later segments from being merged. A missing segment was merged by another writer.
+      // Damage must not block the merging of later segments. A missing segment has been merged by another writer.
       if (error instanceof DamagedDataError) failures.push(error)
       else if (!(error instanceof MissingObjectError)) throw error
     }
@@ -51,7 +58,7 @@ export async function mergeSegments(archive: Archive, nowMs: number): Promise<vo
   if (failures.length > 0) throw failures.at(-1)
 }
 
-/** Finds the runs of small segments that belong to one past period and have no gap. */
+/** Finds gapless runs of small segments that belong to the same past period. */
 function runsOf({ segments }: Catalog, nowMs: number): Segment[][] {
   const runs: { segments: Segment[]; endMs: number; last: number; bytes: number }[] = []
   for (const segment of segments) {
@@ -73,17 +80,18 @@ async function* recordsOf(archive: Archive, run: readonly Segment[]): AsyncGener
 }
 
 /**
- * Deletes what no restore to a moment within the last `keepMs` needs: everything before the newest base that is older than that.
- * Reads that base first; if it is damaged, deletes nothing and throws DamagedDataError.
+ * Deletes everything that is not needed to restore to a time within the last `keepMs`, that is, everything before the
+ * newest base older than that. Verifies that base first; if it is damaged, deletes nothing and throws
+ * DamagedDataError.
  */
 export async function prune(archive: Archive, nowMs: number, keepMs: number): Promise<void> {
   const { bases, segments } = await archive.catalog()
-  // Stops at the first young base: after it, an old time can only come from a wrong clock.
+  // Stop at the first recent base: any old timestamp after it must come from an incorrect clock.
   const young = bases.findIndex(({ timeMs }) => timeMs > nowMs - keepMs)
   const old = bases.slice(0, young === -1 ? undefined : young)
   const kept = old.pop()
   if (kept === undefined) return
-  // Bases go first, so that a crash leaves none without its changes.
+  // Delete bases first, so that a crash never leaves a base without its changes.
   const needless = [...old, ...segments.filter(({ last }) => last < kept.revision)]
   try {
     const ending = segments.filter(({ last, timeMs }) => last === kept.revision && timeMs < kept.timeMs)
@@ -92,7 +100,7 @@ export async function prune(archive: Archive, nowMs: number, keepMs: number): Pr
     const parts = partsOf(archive.readBase(kept), `${archive.store.location}/${kept.name}`)
     while (!(await parts.next()).done);
   } catch (error) {
-    // Another writer has pruned further.
+    // Another writer has already pruned past this base.
     if (error instanceof MissingObjectError) return
     throw error
   }
@@ -100,8 +108,8 @@ export async function prune(archive: Archive, nowMs: number, keepMs: number): Pr
 }
 
 /**
- * Of the segments that end at the revision of a base, finds those whose events it has. Times do not tell: an event can come between
- * the snapshot and the time of its base, and leaders' clocks differ.
+ * Among the segments that end at a base's revision, finds those whose events the base includes. Timestamps cannot
+ * decide this: an event can occur between the snapshot and the base's timestamp, and leaders' clocks differ.
  */
 async function* replacedBy(
   archive: Archive,
@@ -116,7 +124,7 @@ async function* replacedBy(
     try {
       for await (const { sequence = 0 } of archive.readSegment(segment)) last = Math.max(last, sequence)
     } catch (error) {
-      // No restore could use it.
+      // A damaged segment is of no use to any restore.
       if (!(error instanceof DamagedDataError)) throw error
     }
     if (last <= mirroring.events.count) yield segment

@@ -15,13 +15,13 @@ import type { Archive } from '../archive.ts'
 import { reachOf } from '../catalog.ts'
 import type { Moment, Timeline } from './timeline.ts'
 
-/** Changes are replayed, and entries are read, in batches of about this size. */
+/** The approximate batch size for replaying changes and reading entries. */
 const BATCH_BYTES = 256 * 1024
 
-/** The approximate size of a record or a change without keys and values. */
+/** The approximate size of a record or a change, excluding keys and values. */
 const OVERHEAD_BYTES = 24
 
-/** The backup and the changes that make up a moment. Each can be read once. */
+/** The backup and the changes that make up a restore point. Each can be read only once. */
 export interface Material {
   /** The name of the base, for messages. */
   readonly name: string
@@ -29,10 +29,10 @@ export interface Material {
   readonly changes: LaterChanges
 }
 
-/** Is told the size of each piece that was read, uncompressed. It may throw to end the work. */
+/** Called with the uncompressed size of each chunk read. May throw to abort the operation. */
 export type OnRead = (bytes: number) => void
 
-/** Prepares to read a moment. */
+/** Opens a restore point for reading. */
 export function materialOf(
   archive: Archive,
   { base, revision, untilMs, reached }: Moment,
@@ -50,7 +50,7 @@ export function materialOf(
     for await (const record of archive.records(base.revision, revision, base.timeMs)) {
       const { changes, offset, timeMs = 0 } = record
       if (record.revision === revision && changes.length + offset === 0 && timeMs > untilMs) {
-        // Numbered events are in order, so all that follow are later, too.
+        // Numbered events are ordered, so all the remaining ones are also too late.
         if (record.sequence !== undefined) break
         continue
       }
@@ -71,7 +71,9 @@ export function materialOf(
   }
 }
 
-/** Rebuilds a state in a temporary folder, because it may not fit into memory, and removes it after `use`. */
+/**
+ * Rebuilds the state in a temporary directory, since it may not fit in memory, and removes it after `use` finishes.
+ */
 export async function withState(
   { name, source, changes }: Material,
   clock: Clock,
@@ -99,7 +101,7 @@ export async function withState(
   }
 }
 
-/** Reads the entries with a prefix in order, a page at a time. */
+/** Reads the entries under a prefix in order, one page at a time. */
 export function* entriesOf(state: StateMachine, prefix: Uint8Array): Generator<KeyEntry[]> {
   for (let from = prefix; ;) {
     const read = state.readRange({ ...WHOLE_RANGE, from, to: prefixEnd(prefix) }, 0, BATCH_BYTES)
@@ -113,7 +115,10 @@ export function* entriesOf(state: StateMachine, prefix: Uint8Array): Generator<K
   }
 }
 
-/** Rebuilds every base, and replays the changes up to the next one. Throws one DamagedDataError that names all damage. */
+/**
+ * Rebuilds every base and replays the changes up to the next one. Throws a single DamagedDataError that lists all
+ * damage found.
+ */
 export async function verifyAll(timeline: Timeline, clock: Clock, onRead: OnRead): Promise<void> {
   const { archive, catalog, end } = timeline
   const damage = new Set<string>()

@@ -4,17 +4,20 @@ import type { RevisionRecord } from '../../wire/revision-record.ts'
 import type { Archive } from '../archive.ts'
 import { type Base, type Catalog, catalogOf, reachOf, type Span, spansOf } from '../catalog.ts'
 
-/** A state of the archived cluster, and the base from which it is rebuilt. */
+/** A past state of the archived cluster, and the base to rebuild it from. */
 export interface Moment {
   readonly base: Base
   readonly revision: number
-  /** Leases and rights change between revisions, too. After the last revision, they count up to this time. */
+  /**
+   * Leases and permissions also change between revisions. Such changes after the last revision are included up to
+   * this time.
+   */
   readonly untilMs: number
-  /** The newest revision of the archive. A restored cluster begins above it. */
+  /** The newest revision in the archive. A restored cluster starts above it. */
   readonly reached?: number
 }
 
-/** The moments of an archive, as of one listing. Times are in milliseconds since 1970. */
+/** The restore points of an archive, as of one listing. Times are in milliseconds since the Unix epoch. */
 export class Timeline {
   readonly archive: Archive
   readonly catalog: Catalog
@@ -33,9 +36,9 @@ export class Timeline {
     }
   }
 
-  /** Lists an archive that has a base. `formatTime` writes the times in messages. */
+  /** Lists an archive, which must have a base. `formatTime` formats the times in messages. */
   static async of(archive: Archive, formatTime: (ms: number) => string): Promise<Timeline> {
-    // A listing can miss segments that are merged meanwhile. The next one has their replacement.
+    // A listing can miss segments that are merged concurrently. The second listing includes their replacement.
     const listings = [await archive.catalog(), await archive.catalog()]
     const objects = listings.flatMap(({ bases, segments }) => [...bases, ...segments])
     const { segments } = catalogOf([...new Map(objects.map((object) => [object.name, object])).values()])
@@ -45,7 +48,7 @@ export class Timeline {
   /** The revisions between the oldest base and the end that cannot be restored. */
   async gaps(): Promise<Span[]> {
     const spans = spansOf(this.catalog)
-    // The revisions that a promotion skips have never existed.
+    // Revisions skipped by a promotion never existed.
     const lineage =
       spans.length > 1 ? (await this.archive.metaOf(this.catalog.bases.at(-1)!)).lineage : Lineage.NONE
     return spans
@@ -56,7 +59,7 @@ export class Timeline {
       .filter(({ first, last }) => first <= last)
   }
 
-  /** The revisions and times that can be restored, in words. */
+  /** A description of the restorable revisions and times. */
   get extent(): string {
     const spans = spansOf(this.catalog).map(({ first, last }) => `${first} to ${last}`)
     const [from, to] = [this.catalog.bases[0]!, this.end].map(({ timeMs }) => this.#formatTime(timeMs))
@@ -64,10 +67,10 @@ export class Timeline {
   }
 
   /**
-   * Finds the moment before the next revision was made. Throws CompactedError if it is too old or in a gap, InvalidArgumentError if
-   * it is too new, and DamagedDataError if segments were lost.
+   * Finds the restore point just before the next revision was created. Throws CompactedError if it is too old or in a
+   * gap, InvalidArgumentError if it is too new, and DamagedDataError if segments were lost.
    *
-   * @param newestBase passes over the bases after this revision
+   * @param newestBase bases after this revision are ignored
    */
   atRevision(revision: number, newestBase = revision): Moment {
     if (revision > this.end.revision) {
@@ -82,7 +85,10 @@ export class Timeline {
     return { base, revision, untilMs: this.end.timeMs, reached: this.end.revision }
   }
 
-  /** Finds the moment with all changes up to a time, and none after it. Throws like `atRevision`, and rather than guess. */
+  /**
+   * Finds the restore point that includes all changes up to a time and none after it. Throws like `atRevision`, and
+   * also if missing timestamps make the result ambiguous.
+   */
   async atTime(untilMs: number, newestBase = Infinity): Promise<Moment> {
     const time = this.#formatTime(untilMs)
     const base = this.catalog.bases.findLast(
@@ -99,7 +105,7 @@ export class Timeline {
         if (changes.length > 0) undated = record.revision
         else hasUndatedRights ||= rights !== undefined && sequence !== undefined
       } else if (timeMs <= untilMs) {
-        // An event, too, can be at a later revision than the last change: on a standby, or after a promotion.
+        // An event can also have a later revision than the last change, on a standby or after a promotion.
         revision = record.revision
         hasUndatedRights = false
       } else if (changes.length > 0 || sequence !== undefined) break
@@ -118,7 +124,10 @@ export class Timeline {
     return { base, revision, untilMs, reached: this.end.revision }
   }
 
-  /** Reads the changes of keys between two times, oldest first. Those without a time are included if they may belong there. */
+  /**
+   * Reads the key changes between two times, oldest first. Changes without a timestamp are included if they could
+   * fall in that range.
+   */
   async *changes(sinceMs: number, untilMs: number): AsyncGenerator<RevisionRecord> {
     for (const span of spansOf(this.catalog)) {
       for await (const record of this.archive.records(this.#reachedBy(sinceMs - 1, span), span.last)) {
@@ -130,12 +139,12 @@ export class Timeline {
     }
   }
 
-  /** The last revision of a span that is older than a time, as far as the names of segments tell. */
+  /** The last revision of a span that is older than `timeMs`, judging by segment names alone. */
   #reachedBy(timeMs: number, { first, last }: Span): number {
     let reached = first
     for (const segment of this.catalog.segments) {
       if (segment.last <= first || segment.last > last) continue
-      // An earlier time after this one can only come from a clock that is behind.
+      // If a later segment has an earlier time, its writer's clock was behind.
       if (segment.timeMs > timeMs) break
       reached = Math.max(reached, segment.last)
     }

@@ -1,17 +1,18 @@
-/** Half of the threads that Node.js has for files. The log and the state need the others. */
+/** Half of Node's file I/O thread pool. The log and the state store need the rest. */
 const MOST_THREADS = 2
 
-/** The folders that have a call under way. The threads belong to the process, and so does this. */
+/** The directories with a call in progress. This is process-wide, like the thread pool. */
 const busy = new Set<string>()
 
-/** The calls that wait, oldest first. */
+/** Queued calls, oldest first. */
 const waiting = new Set<{ readonly folder: string; readonly begin: () => void }>()
 
 /**
- * Makes a call of the file system once its folder has no other. A call to a share that hangs cannot be cancelled, and keeps its
- * thread. Without this queue, each term as leader and each `archive start` would take another, until no write could be synced.
+ * Runs a file system call once no other call is in progress for its directory. A call to a hung network share cannot
+ * be canceled and holds on to its thread. Without this queue, every term as leader and every `archive start` would
+ * tie up another thread, until no write could be synced.
  *
- * @param signal ends the wait, but not the call
+ * @param signal aborts the wait, but not the call
  */
 export async function inTurn<T>(folder: string, call: () => Promise<T>, signal?: AbortSignal): Promise<T> {
   if (!take(folder)) await turnOf(folder, signal)

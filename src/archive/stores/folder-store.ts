@@ -8,23 +8,26 @@ import { syncDirectory } from '../../storage/sync.ts'
 import { inTurn } from './file-calls.ts'
 import { MissingObjectError, type Content, type ObjectStore, type StoredObject } from './object-store.ts'
 
-/** Files are written in this subfolder, and moved up when they are complete. */
+/** Files are written to this subdirectory and moved up once complete. */
 const UNFINISHED = '.unfinished'
 
-/** An unfinished file that has not grown for this long was left by a crash. */
+/** An unfinished file that has not grown for this long was left behind by a crash. */
 const ABANDONED_MS = 3_600_000
 
 const READ_BYTES = 256 * 1024
 
-/** A base is synced in steps of this size, because changes wait for each call. */
+/** A base is synced in increments of this size, because segment writes queue behind each call. */
 const SYNC_BYTES = 16 * 1024 * 1024
 
-/** Objects as files that only their owner can read. It uses neither locks nor links, which network shares may lack. */
+/**
+ * Stores objects as files that only their owner can read. Avoids locks and links, which network shares may not
+ * support.
+ */
 export class FolderStore implements ObjectStore {
   readonly location: string
   readonly #signal: AbortSignal | undefined
 
-  /** @param signal ends the wait for a folder that hangs */
+  /** @param signal aborts the wait for a hung directory */
   constructor(path: string, signal?: AbortSignal) {
     this.location = resolve(path)
     this.#signal = signal
@@ -36,7 +39,7 @@ export class FolderStore implements ObjectStore {
     await this.#call(() => makeFolder(dirname(temporary))).catch(this.#fail)
     const file = await this.#call(() => open(temporary, 'wx', PRIVATE_FILE)).catch(this.#fail)
     try {
-      // Only housekeeping: it must not keep a change out of the archive.
+      // Best-effort cleanup: a failure must not keep changes from being archived.
       await this.#call(() => removeAbandoned(temporary)).catch(() => {})
       let unsynced = 0
       for await (const piece of content) {
@@ -107,7 +110,7 @@ export class FolderStore implements ObjectStore {
     return inTurn(this.location, call, this.#signal)
   }
 
-  /** Makes a call even after the signal, and ignores its failure. */
+  /** Runs a call even if the signal is aborted, and ignores errors. */
   #cleanUp(call: () => Promise<void>): Promise<void> {
     return inTurn(this.location, call).catch(() => {})
   }
@@ -133,12 +136,12 @@ async function syncFolder(path: string): Promise<void> {
   try {
     await syncDirectory(path)
   } catch (error) {
-    // Some network shares cannot sync a folder.
+    // Some network shares cannot sync a directory.
     if (!hasCode(error, 'EINVAL', 'ENOTSUP', 'EPERM')) throw error
   }
 }
 
-/** Goes by the time of a new file beside them, because a share has a clock of its own. */
+/** Takes the current time from a new file in the same directory, because a network share has its own clock. */
 async function removeAbandoned(newFile: string): Promise<void> {
   const { mtimeMs: nowMs } = await stat(newFile)
   for (const name of await readdir(dirname(newFile))) {
@@ -147,7 +150,7 @@ async function removeAbandoned(newFile: string): Promise<void> {
   }
 }
 
-/** NFS says ESTALE of a file that another machine has deleted. */
+/** NFS returns ESTALE for a file that another machine has deleted. */
 function isGone(error: unknown): boolean {
   return hasCode(error, 'ENOENT', 'ESTALE')
 }

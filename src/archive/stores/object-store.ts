@@ -1,34 +1,37 @@
 import { UnavailableError } from '../../errors.ts'
 
-/** Bytes in pieces, which their maker does not change afterwards. */
+/** A sequence of chunks. The producer must not modify a chunk after yielding it. */
 export type Content = Iterable<Uint8Array> | AsyncIterable<Uint8Array>
 
 export interface StoredObject {
-  /** The whole name, with slashes between folders. */
+  /** The full name, with slashes between directories. */
   readonly name: string
   readonly bytes: number
 }
 
 /**
- * A place for immutable objects: a folder, or a path in a bucket. Its methods fail with PermissionDeniedError or
- * InvalidArgumentError if somebody has to put something right, and otherwise with UnavailableError.
+ * A store for immutable objects: a directory, or a path in a bucket. Methods fail with PermissionDeniedError or
+ * InvalidArgumentError if an operator has to intervene, and with UnavailableError otherwise.
  */
 export interface ObjectStore {
-  /** The path or URL, for messages. It holds no secret. */
+  /** The path or URL, for messages. Contains no secrets. */
   readonly location: string
-  /** Stores an object durably. Nobody ever sees a part of it. An error of `content` is passed on as it is. */
+  /** Stores an object durably and atomically. Errors thrown by `content` propagate unchanged. */
   put(name: string, content: Content): Promise<void>
-  /** Reads an object. Throws MissingObjectError if there is none. */
+  /** Reads an object. Throws MissingObjectError if it does not exist. */
   get(name: string): AsyncIterable<Uint8Array>
-  /** Lists the objects directly in a folder, in any order. A folder that does not exist is empty. Never returns only a part. */
+  /**
+   * Lists the objects directly in a directory, in any order. A missing directory counts as empty. Never returns a
+   * partial listing.
+   */
   list(folder: string): Promise<StoredObject[]>
-  /** Lists the names of the folders at the top. */
+  /** Lists the names of the top-level directories. */
   folders(): Promise<string[]>
   /** Deletes an object, if it exists. */
   delete(name: string): Promise<void>
 }
 
-/** An object is not there. It may have been merged into another one since it was listed. */
+/** The object does not exist. It may have been merged into another one since it was listed. */
 export class MissingObjectError extends UnavailableError {
   constructor(store: ObjectStore, name: string) {
     super(`${store.location}/${name} no longer exists.`)

@@ -8,11 +8,11 @@ import { AbortedError, InvalidArgumentError, PermissionDeniedError, UnavailableE
 import { s3Settings, type S3Settings } from './s3-settings.ts'
 
 export interface S3Options {
-  /** The variables that say how to reach S3; by default, those of the process. */
+  /** The environment variables that configure S3 access. Default: `process.env`. */
   readonly env?: NodeJS.ProcessEnv
-  /** Ends all requests to S3, now and later. */
+  /** Aborts all current and future S3 requests. */
   readonly signal?: AbortSignal
-  /** A request fails once nothing was sent or received for this long. */
+  /** A request fails if nothing is sent or received for this long. */
   readonly silenceMs?: number
   readonly clock?: Clock
 }
@@ -21,7 +21,7 @@ export interface S3Request {
   readonly query?: Readonly<Record<string, string>>
   readonly headers?: Readonly<Record<string, string>>
   readonly body?: Buffer<ArrayBuffer>
-  /** The codes of S3's errors that the caller handles. */
+  /** The S3 error codes that the caller handles. */
   readonly expected?: readonly string[]
 }
 
@@ -29,14 +29,14 @@ export interface S3Response {
   readonly status: number
   readonly headers: IncomingHttpHeaders
   readonly body: Buffer
-  /** The code of the error, if it is one. */
+  /** The error code, if this is an error response. */
   readonly code: string | undefined
 }
 
 const SILENCE_MS = 20_000
 const RETRY_PAUSES_MS = [100, 400, 1000]
 
-/** Sends signed requests to a bucket, repeats them after passing failures, and explains the others. */
+/** Sends signed requests to a bucket. Retries transient failures, and turns the rest into actionable errors. */
 export class S3Bucket {
   readonly #name: string
   readonly #options: S3Options
@@ -62,13 +62,13 @@ export class S3Bucket {
   async #sendOnce(method: string, key: string, request: S3Request): Promise<S3Response> {
     const { env = process.env, signal, silenceMs = SILENCE_MS } = this.#options
     const { body = Buffer.alloc(0), query = {}, expected = [] } = request
-    // Read for each request, so that renewed credentials need no restart.
+    // Read on every request, so that rotated credentials take effect without a restart.
     const settings = await s3Settings(env)
     const url = new URL(
       `${bucketUrl(this.#name, settings)}/${key.split('/').map(encodeURIComponent).join('/')}`,
     )
     url.search = String(new URLSearchParams(query)).replaceAll('+', '%20')
-    // With this, the server refuses a body that was damaged on its way.
+    // Lets the server reject a body that was corrupted in transit.
     const sha256 = Buffer.from(await subtle.digest('SHA-256', body)).toString('hex')
     const { credentials, region, ca } = settings
     const headers = { ...request.headers, 'x-amz-content-sha256': sha256 }
@@ -96,7 +96,10 @@ export class S3Bucket {
   }
 }
 
-/** Makes the URL of a bucket. Amazon wants the name in the host, unless its certificate cannot match that. */
+/**
+ * Builds a bucket's URL. AWS expects the bucket name in the host name, unless its certificate would not match that
+ * host.
+ */
 export function bucketUrl(
   name: string,
   { endpoint, region }: Pick<S3Settings, 'endpoint' | 'region'>,
@@ -106,13 +109,13 @@ export function bucketUrl(
   return /^[a-z\d-]+$/.test(name) ? `https://${name}.${host}` : `https://${host}/${name}`
 }
 
-/** Parses a document whose root has this name; undefined if it is something else. */
+/** Parses an XML document with the given root element. Returns undefined for anything else. */
 export function documentIn<T>(body: Buffer, root: string): Partial<T> | undefined {
   const isArray = (name: string): boolean => name === 'Contents' || name === 'CommonPrefixes'
   try {
     const parser = new XMLParser({
       parseTagValue: false,
-      // A key or a token may begin or end with a space.
+      // A key or token may start or end with a space.
       trimValues: false,
       // Without this, numeric references such as &#39; are not decoded.
       htmlEntities: true,
@@ -133,7 +136,7 @@ function exchange(url: URL, options: RequestOptions, content: Buffer): Promise<S
         .toArray()
         .then((pieces: Buffer[]) => {
           const body = Buffer.concat(pieces)
-          // The completion of an upload can fail after its status 200 was sent.
+          // Completing a multipart upload can fail after status 200 has been sent.
           const error =
             status >= 300 || options.method === 'POST'
               ? documentIn<{ Code: string }>(body, 'Error')
@@ -148,7 +151,7 @@ function exchange(url: URL, options: RequestOptions, content: Buffer): Promise<S
   })
 }
 
-/** Leaves out the server's own words, which may quote the credentials. */
+/** Omits the server's error message, which may quote the credentials. */
 function refusal(problem: string, { status, code, headers, body }: S3Response, region: string): Error {
   const wanted = wordIn(
     headers['x-amz-bucket-region'] ?? documentIn<{ Region: string }>(body, 'Error')?.Region,

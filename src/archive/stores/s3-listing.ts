@@ -1,13 +1,15 @@
 import { unescape } from 'node:querystring'
 import { InvalidArgumentError } from '../../errors.ts'
 
-/** A page is parsed in one turn of the leader's event loop. */
+/** Kept small, because parsing a page blocks the leader's event loop. */
 const PAGE_KEYS = 250
 
-/** Empty pages are valid, as in a bucket with many delete markers. This many in a row count as a loop. */
+/**
+ * Empty pages are valid, for example in a bucket with many delete markers. This many in a row are treated as a loop.
+ */
 const MAX_PAGES_WITHOUT_PROGRESS = 1000
 
-/** A `ListBucketResult`, of either version of ListObjects. */
+/** A `ListBucketResult` from either version of ListObjects. */
 export interface Page {
   readonly IsTruncated: unknown
   readonly NextContinuationToken: unknown
@@ -24,10 +26,10 @@ export interface Listing {
 }
 
 /**
- * Reads all pages of a listing. Throws InvalidArgumentError unless the store confirms that the last page is the last: with a
- * partial listing, a restore would take an old state for the newest.
+ * Reads all pages of a listing. Throws InvalidArgumentError unless the store confirms that the listing is complete:
+ * given a partial listing, a restore would mistake an old state for the newest.
  *
- * @param location the archive, for messages
+ * @param location the archive location, for messages
  */
 export async function listAll(
   location: string,
@@ -63,14 +65,14 @@ export async function listAll(
     const token = page.NextContinuationToken
     const hasToken = typeof token === 'string' && token.trim() !== ''
     stalled = objects.size + prefixes.size > countBefore ? 0 : stalled + 1
-    // A new token on a "last" page contradicts it, so look at what follows.
+    // A "last" page with a new continuation token is contradictory, so fetch the next page to be sure.
     const mayContinue = hasToken && token !== cursor['continuation-token'] && stalled === 0
     if (isTruncated === 'false' && !mayContinue) return { objects, prefixes }
     if (hasToken) {
       cursor = { 'list-type': '2', 'continuation-token': token }
     } else {
       if (isTruncated !== 'true') fail('a page is incomplete or does not indicate whether it is the last')
-      // Stores that have only ListObjects V1 ignore `list-type`. They continue after a key, and may omit NextMarker.
+      // Stores that support only ListObjects V1 ignore `list-type`. They resume after a key, and may omit NextMarker.
       const marker = decodeKey(page.NextMarker, prefix) ?? keys.sort(byBytes).at(-1)
       cursor = { marker: marker ?? fail('it is truncated, with no token or marker to continue from') }
     }
@@ -82,8 +84,8 @@ export async function listAll(
 }
 
 /**
- * Stores differ in whether and how they honor `encoding-type`. The right reading of a key begins with the prefix; a marker
- * that does not would skip the rest of the listing.
+ * Stores differ in whether and how they honor `encoding-type`. A correctly decoded key starts with the prefix; a
+ * marker that does not would skip the rest of the listing.
  */
 function decodeKey(text: unknown, prefix: string): string | undefined {
   if (typeof text !== 'string' || text === '') return undefined

@@ -7,9 +7,9 @@ import { encodingOf } from '../../text.ts'
 export interface S3Settings {
   readonly credentials: Credentials
   readonly region: string
-  /** Undefined for Amazon's own. */
+  /** Undefined for AWS itself. */
   readonly endpoint: URL | undefined
-  /** The authorities to trust instead of the usual ones, as PEM. */
+  /** CA certificates to trust instead of the default ones, in PEM format. */
   readonly ca: string | undefined
 }
 
@@ -21,12 +21,15 @@ interface Credentials {
 
 type Profile = Readonly<Record<string, string | undefined>>
 
-/** Reads the variables and files of Amazon's tools. Asks nobody on the network, and puts no secret into an error. */
+/**
+ * Reads the environment variables and files that the AWS tools use. Makes no network requests, and never includes
+ * secrets in errors.
+ */
 export async function s3Settings(env: NodeJS.ProcessEnv): Promise<S3Settings> {
   const name = env.AWS_PROFILE || 'default'
   const read = (path: string | undefined, usual: string): Promise<string> | string => {
     if (path) return namedFile(path)
-    // A service may be barred from its home.
+    // A service may not have access to its home directory.
     return env.HOME ? readFile(join(env.HOME, '.aws', usual)).then(textOf, () => '') : ''
   }
   const profile = {
@@ -55,7 +58,7 @@ function credentialsOf(env: NodeJS.ProcessEnv, profile: Profile, name: string): 
       'No S3 credentials found. Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ' + `or add them to the profile "${name}" in ~/.aws/credentials.`,
     )
   }
-  // These two go into headers, and the error for a bad header would quote them.
+  // These two are sent in headers, and an invalid-header error would quote them.
   if (/[^ -~]/.test(accessKeyId + (sessionToken ?? '')))
     throw new PermissionDeniedError(
       'The S3 credentials contain a line break or another invalid character. Remove it.',
@@ -72,7 +75,7 @@ function endpointOf(text: string): URL {
 
 function sectionOf(text: string, name: string): Profile {
   type Sections = Record<string, unknown> | undefined
-  // The parser would take a # or ; within a key for the start of a comment.
+  // The parser would treat a # or ; inside a key as the start of a comment.
   const sections = parse(text.replace(/(?<=\S)[#;\\]/g, '\\$&'))
   // It also nests sections at each dot in their names.
   const section = name.split('.').reduce<Sections>((outer, part) => outer?.[part] as Sections, sections)
@@ -81,7 +84,9 @@ function sectionOf(text: string, name: string): Profile {
   )
 }
 
-/** Skips a byte order mark, and reads UTF-16. Other bytes that are not UTF-8 can only stand in comments, so they are no error. */
+/**
+ * Skips a byte order mark and supports UTF-16. Invalid UTF-8 is tolerated, because it can only appear in comments.
+ */
 function textOf(bytes: Uint8Array): string {
   return new TextDecoder(encodingOf(bytes) === 'utf-16le' ? 'utf-16le' : 'utf-8').decode(bytes)
 }

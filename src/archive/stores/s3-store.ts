@@ -4,10 +4,12 @@ import { MissingObjectError, type Content, type ObjectStore, type StoredObject }
 import { documentIn, S3Bucket, type S3Options, type S3Response } from './s3-bucket.ts'
 import { listAll, type Listing, type Page } from './s3-listing.ts'
 
-/** Objects travel in parts of this size. That bounds the memory, and the loss when a connection breaks. */
+/**
+ * Objects are transferred in parts of this size, which bounds memory use and the work lost when a connection drops.
+ */
 const PART_BYTES = 8 * 1024 * 1024
 
-/** Objects under a path in a bucket of S3, or of a compatible store. */
+/** Stores objects under a path in a bucket on S3 or an S3-compatible service. */
 export class S3Store implements ObjectStore {
   readonly location: string
   readonly #bucket: S3Bucket
@@ -47,7 +49,7 @@ export class S3Store implements ObjectStore {
         'CompleteMultipartUploadResult',
       )
     } catch (error) {
-      // The parts of an upload cost money until it is aborted.
+      // Uploaded parts are billed until the upload is aborted.
       if (uploadId) await this.#bucket.send('DELETE', key, { query: { uploadId } }).catch(() => {})
       throw error
     }
@@ -89,7 +91,7 @@ export class S3Store implements ObjectStore {
   #list(folder: string): Promise<Listing> {
     return listAll(this.location, this.#prefix + (folder && `${folder}/`), async (query) => {
       const response = await this.#bucket.send('GET', '', { query })
-      // The parser accepts a document that ends early.
+      // The parser accepts truncated documents.
       const isWhole = response.body.includes('</ListBucketResult>')
       const page = this.#document<Page>(response, 'ListBucketResult')
       return isWhole ? page : {}
@@ -105,7 +107,7 @@ export class S3Store implements ObjectStore {
   }
 }
 
-/** Cuts content into at least one part. All but the last have the same size, as some stores demand. */
+/** Splits content into one or more parts. All but the last have the same size, as some stores require. */
 async function* partsOf(content: Content): AsyncGenerator<Buffer<ArrayBuffer>> {
   let pieces: Uint8Array[] = []
   let bytes = 0

@@ -16,18 +16,18 @@ import type { Journal } from './journal.ts'
 import { conflictOf, endOf } from './resuming.ts'
 import { Routine } from './routine.ts'
 
-/** A segment ends with the revision that takes its records beyond this much memory, in bytes. */
+/** A segment ends with the revision that pushes the in-memory size of its records past this limit. */
 const SEGMENT_BYTES = 8 * 1024 * 1024
 const CHANGE_BYTES = 256
 
-/** History is read for about this long in one turn of the event loop, in milliseconds. */
+/** The approximate time spent reading history per event loop turn. */
 const TURN_MS = 4
 
-/** The longest pause between two looks at the catalog, in milliseconds. */
+/** The maximum interval between catalog checks. */
 const UPKEEP_MS = 60_000
-/** Whoever stops waits this long for the last changes, in milliseconds. */
+/** How long stopping waits for the last changes to be written. */
 const FLUSH_MS = 3000
-/** A failure that lasts is logged again at this interval, in milliseconds. */
+/** The interval at which a persistent failure is logged again. */
 const REMINDER_MS = 10 * 60_000
 
 export interface ArchiverParts {
@@ -40,10 +40,11 @@ export interface ArchiverParts {
 }
 
 /**
- * Writes the archive until its signal is aborted. One routine appends the changes. Another one looks after the bases, so that a large
- * base holds up no change.
+ * Writes the archive until its signal is aborted. One task appends changes and another maintains the bases, so that a
+ * large base never delays changes.
  *
- * It learns from the target where to go on, and writes only what is committed. So a former leader that is still at work does no harm.
+ * It determines where to resume from the target itself and writes only committed data, so a former leader that is
+ * still running does no harm.
  */
 export class Archiver {
   readonly #settings: ArchiveSettings
@@ -53,17 +54,20 @@ export class Archiver {
   readonly #changes: Routine
   readonly #upkeep: Routine
   #archive: Archive | undefined
-  /** The end of the changes at the target; undefined until it has answered. */
+  /** The end of the changes stored at the target. Undefined until the target has responded. */
   #position: FeedPosition | undefined
-  /** The time of day at which nothing was waiting, or at which this began. */
+  /** The wall-clock time when nothing was last pending, or when the archiver started. */
   #caughtUpAt: number
-  /** Set while no base is known to lead to the newest changes: the last revision that can be restored, and since when. */
+  /**
+   * Set while the newest changes are not known to be reachable from any base: the last restorable revision, and when
+   * this started.
+   */
   #broken: { readonly revision: number; readonly sinceMs: number } | undefined
-  /** The changes up to this revision were passed over, so only a base can lead there. */
+  /** Changes up to this revision were skipped, so only a new base can cover them. */
   #skippedTo = 0
   /** The number of lost events and segments that no base covers yet. */
   #losses = 0
-  /** The damage that merging found last. */
+  /** The last damage that merging reported. */
   #damage = ''
   #turnEndsAt = 0
   #baseAtMs = 0
@@ -80,11 +84,11 @@ export class Archiver {
     this.#caughtUpAt = this.#now
     const { lagMs } = settings
     const ended = (): void => this.#logHealth()
-    // Half of the lag is left for the upload.
+    // The other half of the allowed lag is reserved for the upload.
     this.#changes = new Routine(parts.clock, signal, lagMs / 2, () => this.#writeChanges(), ended)
     this.#upkeep = new Routine(parts.clock, signal, this.#upkeepMs, () => this.#keepUp(), ended)
     void this.#changes.run()
-    // This one looks at the lag, because the other two never end while a target hangs.
+    // A third task checks the lag, because the other two never finish while the target hangs.
     void new Routine(parts.clock, signal, this.#upkeepMs, async () => {}, ended).run()
   }
 
@@ -112,7 +116,7 @@ export class Archiver {
     }
   }
 
-  /** The time of the oldest change that is not written; Infinity if there is none. */
+  /** The time of the oldest unwritten change, or Infinity if there is none. */
   get #waitingSinceMs(): number {
     if (this.#position === undefined) return this.#caughtUpAt
     if (this.#losses === 0 && new Feed(this.#journal, this.#position).isAtEnd(this.#parts.replica.machine))
@@ -120,17 +124,17 @@ export class Archiver {
     return this.#journal.noteOf(this.#position.revision + 1)?.timeMs ?? this.#caughtUpAt
   }
 
-  /** True if another attempt to write the changes would not help now. */
+  /** True if retrying the write would not help right now. */
   get isStalled(): boolean {
     return this.#changes.error !== '' || this.#isCopying
   }
 
-  /** Writes the changes that wait, however long that takes. Never rejects. */
+  /** Writes the pending changes, however long it takes. Never rejects. */
   writeNow(): Promise<void> {
     return this.#changes.run()
   }
 
-  /** Writes the changes that wait, and a base if they need one, unless that takes long. */
+  /** Writes the pending changes, plus a base if they need one. Waits at most `FLUSH_MS`. */
   flush(): Promise<void> {
     const flushed = this.writeNow().then(() => this.#broken && this.#upkeep.run())
     return atMost(this.#parts.clock, FLUSH_MS, flushed)
@@ -155,7 +159,7 @@ export class Archiver {
     if (outcome === 'lost') return this.#passLoss()
     this.#caughtUpAt = beganAt
     this.#confirm(mirroring.events.hasOlder)
-    // The target is back, and may have come back empty.
+    // The target has recovered, but may now be empty.
     if (this.#changes.error !== '') void this.#upkeep.run()
   }
 
@@ -178,8 +182,8 @@ export class Archiver {
   }
 
   /**
-   * Moves on to a new folder, so that two histories never mix and the old one can still be restored. A deposed leader, whose
-   * successor has written ahead of it, cannot commit this. Always rejects.
+   * Switches to a new directory, so that two histories never mix and the old one stays restorable. A deposed leader
+   * whose successor has written past it cannot commit this switch. Always rejects.
    */
   async #leaveFolder(conflict: string): Promise<never> {
     const { author, logger, replica } = this.#parts
@@ -191,21 +195,26 @@ export class Archiver {
     throw new UnavailableError(message)
   }
 
-  /** Lets the cluster drop the events that a restore can reach. @param hadOlder `hasOlder` before they were read */
+  /**
+   * Lets the cluster discard the events that are now restorable from the archive.
+   *
+   * @param hadOlder the value of `hasOlder` before they were read
+   */
   #confirm(hadOlder: boolean): void {
     const { machine, store } = this.#parts.replica
     const { sequence } = this.#position!
     const { trimmed, hasOlder } = machine.mirroring.events
     if (this.#broken !== undefined || this.#losses > 0 || this.#signal.aborted) return
-    // If the entry is lost, the next round repeats it.
+    // If the entry is lost, the next round proposes it again.
     if (hasOlder ? hadOlder : sequence > trimmed) void store.mirror({ type: 'archived', sequence })
   }
 
-  /** Some changes or events are gone, so only a new base leads on. */
+  /** Some changes or events are no longer available, so archiving can only continue from a new base. */
   #passLoss(): void {
     const { revision } = this.#parts.replica.machine
     if (revision > Math.max(this.neededRevision, this.#baseRevision)) return this.#skipToPresent()
-    // A skip within the revision at which a segment or a base ends would not show in the names. So nothing is written before a new base.
+    // Object names would not reveal a skip within the revision where a segment or base ends, so write nothing until
+    // there is a new base.
     this.#losses ||= 1
     void this.#upkeep.run()
   }
@@ -218,7 +227,7 @@ export class Archiver {
     void this.#upkeep.run()
   }
 
-  /** Resolves to `full` if more may be waiting, and to `lost` if the next records are gone. */
+  /** Resolves to `full` if more records may be pending, and to `lost` if the next records are no longer available. */
   async #writeSegment(archive: Archive, upTo: number): Promise<'done' | 'full' | 'lost'> {
     const first = this.neededRevision + 1
     const feed = new Feed(this.#journal, this.#position!)
@@ -244,7 +253,7 @@ export class Archiver {
     return bytes < SEGMENT_BYTES ? 'done' : 'full'
   }
 
-  /** Adds the rest of a revision that is too large for the memory. */
+  /** Appends the rest of a revision that is too large to hold in memory. */
   async *#completed(records: RevisionRecord[], feed: Feed, revision: number): AsyncGenerator<RevisionRecord> {
     yield* records
     while (feed.isWithinRevision) {
@@ -255,7 +264,7 @@ export class Archiver {
     }
   }
 
-  /** Takes turns with requests. */
+  /** Yields to the event loop regularly, so that requests are not starved. */
   async #read(feed: Feed, upTo: number): Promise<RevisionRecord[] | undefined> {
     const { clock, replica } = this.#parts
     while (clock.now() >= this.#turnEndsAt || replica.machine.isBusy) {
@@ -279,7 +288,7 @@ export class Archiver {
       this.#baseRevision = Infinity
       const snapshot = await replica.snapshot(0)
       this.#baseRevision = snapshot.meta.revision
-      // A copy may have begun meanwhile.
+      // A standby may have started copying in the meantime.
       if (isCopying(snapshot.meta.mirroring)) return await snapshot.close()
       await storeBase(archive, snapshot, author, this.#now, this.#signal)
       const { revision, position, mirroring } = snapshot.meta
@@ -292,7 +301,7 @@ export class Archiver {
     try {
       await mergeSegments(archive, this.#now)
     } catch (error) {
-      // No restore gets past a damaged segment, so later moments need a base of their own.
+      // A restore cannot get past a damaged segment, so later restore points need a new base.
       if (error instanceof DamagedDataError && error.message !== this.#damage) {
         this.#damage = error.message
         this.#losses++
@@ -313,7 +322,7 @@ export class Archiver {
     return catalog
   }
 
-  /** Compares the catalog with what was written before it was listed. */
+  /** Compares the catalog with what had been written before it was listed. */
   #review(catalog: Catalog, written: number): void {
     const { logger, replica } = this.#parts
     const spans = spansOf(catalog)
@@ -327,7 +336,7 @@ export class Archiver {
     const gap = spans
       .slice(1)
       .map(({ first }, i) => ({ from: replica.machine.lineage.settled(spans[i]!.last) + 1, to: first - 1 }))
-      // A base can be ahead of the changes for a moment.
+      // A base can briefly be ahead of the changes.
       .findLast(({ from, to }) => from <= Math.min(to, written))
     const warning = gap ? `Revisions ${gap.from} to ${gap.to} are missing and cannot be restored.` : ''
     if (gap && warning !== this.#warning) logger.warn(gap, 'the archive has a gap')
@@ -349,7 +358,7 @@ export class Archiver {
   }
 }
 
-/** True for a standby that has only a part of its source's keys. */
+/** True for a standby that has copied only some of its source's keys. */
 function isCopying({ following }: Mirroring): boolean {
   return following?.copyingAfter !== undefined
 }

@@ -14,7 +14,10 @@ const DEFAULTS = Object.freeze({ lagMs: 5000, keepMs: 30 * DAY_MS })
 const OFF = Object.freeze({ location: '', folder: '', lagMs: 0, keepMs: 0 })
 const NO_PROGRESS = Object.freeze({ revision: 0, behindMs: 0, baseAtMs: 0, error: '', warning: '' })
 
-/** A client's compaction waits this long for the archive, and looks at this interval, in milliseconds. `etcdctl` waits five seconds. */
+/**
+ * How long a client's compaction waits for the archive, and how often it polls. `etcdctl` times out after five
+ * seconds.
+ */
 const COMPACTION_MS = 4000
 const LOOK_MS = 50
 
@@ -23,18 +26,21 @@ export interface ArchivingParts extends Pick<ArchiverParts, 'author' | 'clock' |
   readonly dataDir: string
   /** Default: files in `dataDir`. */
   readonly journal?: JournalStore
-  /** Default: imports the code. */
+  /** Default: a dynamic import of the runtime. */
   readonly load?: () => Promise<typeof Runtime>
 }
 
-/** A node's part in the archive. While one is on, the node keeps a journal, and runs an archiver whenever it leads. */
+/**
+ * Manages archiving on one node. While the archive is enabled, the node keeps a journal, and runs an archiver
+ * whenever it is the leader.
+ */
 export class Archiving {
   readonly #parts: ArchivingParts
   readonly #file: JournalStore
   readonly #load: () => Promise<typeof Runtime>
   #replayEnd = 0
   #journal: Journal | undefined
-  /** Closes the journal, and removes its listener and the retention hold. Set while the archive is on. */
+  /** Closes the journal and removes its listener and the retention hold. Set while the archive is enabled. */
   #turnOff: (() => void) | undefined
   #archiver: Archiver | undefined
   #failure = ''
@@ -68,14 +74,17 @@ export class Archiving {
     return this.#setting === undefined ? Infinity : (this.#archiver?.neededRevision ?? 0)
   }
 
-  /** True if this node leads, and a compaction to this revision would leave a gap in the archive. */
+  /** True if this node is the leader and compacting to this revision would leave a gap in the archive. */
   #needs(revision: number): boolean {
     const { isStopping, machine, status } = this.#parts.replica
     const isLeader = !isStopping && status.role === 'leader'
     return isLeader && revision > Math.max(this.#archived, machine.compactedRevision)
   }
 
-  /** Archives the changes up to a revision now. If that fails, refuses their compaction for as long as there is room for them. */
+  /**
+   * Archives the changes up to a revision immediately. If that fails, refuses to compact them as long as there is
+   * room to keep them.
+   */
   async #catchUp(revision: number): Promise<ErrorDetail | undefined> {
     const { clock, replica } = this.#parts
     const deadline = clock.now() + COMPACTION_MS
@@ -91,12 +100,12 @@ export class Archiving {
     return { ...refusalFor('NOT_ARCHIVED', message), lasting: true }
   }
 
-  /** Writes the changes that wait, if this node leads. */
+  /** Writes the pending changes, if this node is the leader. */
   async flush(): Promise<void> {
     await this.#archiver?.flush()
   }
 
-  /** Saves the journal, once the replica has stopped. */
+  /** Saves the journal. Call it after the replica has stopped. */
   async stop(): Promise<void> {
     this.#turnOff?.()
     await this.#file.written
@@ -108,7 +117,9 @@ export class Archiving {
     return { ...this.#setting, ...NO_PROGRESS, error: this.#failure, ...this.#archiver?.progress }
   }
 
-  /** Starts the archive, changes its rules or stops it, at the leader. Throws a BalsaError if the target cannot be written. */
+  /**
+   * Starts, reconfigures or stops the archive. Runs on the leader. Throws a BalsaError if the target is not writable.
+   */
   async set(request: SetArchiveRequest): Promise<ArchiveStatus | ErrorDetail> {
     if (request.location === '') {
       await this.flush()

@@ -6,7 +6,10 @@ import type { Archive } from '../archive.ts'
 /** The node that writes a base. */
 export type BaseAuthor = Pick<BackupHead, 'clusterId' | 'clusterName' | 'nodeId' | 'version'>
 
-/** Stores a snapshot as a base, and closes it. It is checked on the way, and read only as fast as the target takes it. */
+/**
+ * Stores a snapshot as a base, then closes it. The snapshot is verified as it streams, and is read only as fast as
+ * the target accepts it.
+ */
 export async function storeBase(
   archive: Archive,
   snapshot: StateSnapshot,

@@ -11,36 +11,36 @@ import {
 } from '../../wire/revision-record.ts'
 import type { Journal } from './journal.ts'
 
-/** The maximum size of the history or of the events that are read at a time, in bytes. */
+/** The maximum amount of history or events to read at a time. */
 const PIECE_BYTES = 256 * 1024
-/** The cost of reading an event, beside its size, in bytes. */
+/** The fixed cost of reading an event, added to its size. */
 const EVENT_BYTES = 512
 
-/** A place in the stream of records. */
+/** A position in the record stream. */
 export interface FeedPosition {
   readonly revision: number
-  /** The number of the last event before it. */
+  /** The sequence number of the last event before this position. */
   readonly sequence: number
-  /** For events that only the journal has: the last log entry before it; 0 if it is not known. */
+  /** For journal-only events: the index of the last log entry before this position, or 0 if unknown. */
   readonly index: number
 }
 
-/** The changes of one revision that were read. */
+/** The changes read so far for one revision. */
 interface Piece {
   readonly changes: RecordedChange[]
   readonly leases: Map<bigint, RecordedLease>
 }
 
 /**
- * Makes records from the replicated history and events. The journal only adds times and users, except below the feature level
- * `Identity`, where it also holds the events. It buffers nothing, however far behind it is.
+ * Builds records from the replicated history and events. The journal only adds timestamps and users, except below
+ * feature level `Identity`, where it also holds the events. The feed buffers nothing, no matter how far behind it is.
  */
 export class Feed {
   readonly #journal: Journal
   #revision: number
   #sequence: number
   #index: number
-  /** The number of changes of the next revision that were read. */
+  /** The number of changes already read from the next revision. */
   #shown = 0
 
   constructor(journal: Journal, after: FeedPosition) {
@@ -58,7 +58,7 @@ export class Feed {
     return this.#shown > 0
   }
 
-  /** True if every change and every event after the position is still there. */
+  /** True if every change and event after the position is still available. */
   isComplete(machine: StateMachine): boolean {
     const { compactedRevision, events, lineage, mirroring } = machine
     const { trimmed, count } = mirroring.events
@@ -75,7 +75,10 @@ export class Feed {
     return this.#revision >= machine.revision && this.#nextEvent(machine) === undefined
   }
 
-  /** Reads the next few records, up to a revision. Returns none at the end, and undefined if some are gone. */
+  /**
+   * Reads the next few records, up to a revision. Returns an empty array at the end, and undefined if some are no
+   * longer available.
+   */
   read(machine: StateMachine, upTo: number): RevisionRecord[] | undefined {
     if (!this.isComplete(machine)) return undefined
     const promotion = machine.lineage.ancestors.find(({ firstRevision }) => firstRevision > this.#revision)
@@ -85,7 +88,7 @@ export class Feed {
     if (cursor === undefined && this.#revision < last) return undefined
     if (cursor === undefined || cursor.next > last) {
       if (!this.#addEvents(records, machine, last)) return records
-      // A standby also passes the revisions of changes outside its prefix.
+      // A standby also advances past revisions whose changes are outside its prefix.
       if (this.#revision < last) records.push(this.#reach(last))
       if (promotion?.lastRevision === last && promotion.firstRevision <= upTo)
         records.push(
@@ -96,7 +99,7 @@ export class Feed {
     }
 
     const pieces = new Map<number, Piece>()
-    // The rest of a large revision comes by itself, so that a segment can end after it.
+    // The rest of a large revision is returned on its own, so that a segment can end after it.
     cursor.advance(
       PIECE_BYTES,
       (change) => this.#take(pieces, change),
@@ -136,7 +139,7 @@ export class Feed {
       lease: id,
     })
     if (id === 0n || piece.leases.has(id)) return
-    // An older release kept the time to live in its journal instead of the change.
+    // An older release stored the TTL in its journal instead of in the change.
     const lease = leaseOf(change) ?? this.#journal.noteOf(revision)?.leases.find((each) => each.id === id)
     if (lease !== undefined) piece.leases.set(id, lease)
   }
@@ -146,7 +149,10 @@ export class Feed {
     return { ...EMPTY_RECORD, revision, sequence: this.#sequence || undefined }
   }
 
-  /** Adds the events up to a revision, before which no change is left. Returns false if there are too many for now. */
+  /**
+   * Adds the events up to a revision; all earlier changes must already have been read. Returns false if they do not
+   * fit in one batch.
+   */
   #addEvents(records: RevisionRecord[], machine: StateMachine, upTo: number): boolean {
     for (let bytes = 0; bytes < PIECE_BYTES;) {
       const event = this.#nextEvent(machine)
@@ -184,7 +190,7 @@ export class Feed {
   }
 }
 
-/** True while there may be events that only the journal has. */
+/** True while some events may exist only in the journal. */
 function needsJournal({ featureLevel, mirroring }: StateMachine): boolean {
   return featureLevel < Level.Identity || mirroring.events.hasOlder
 }

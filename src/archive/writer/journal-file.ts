@@ -17,21 +17,21 @@ import { leaseId } from '../../wire/leases.ts'
 import { anyNumber, recordedLease, type RevisionRecord } from '../../wire/revision-record.ts'
 
 /**
- * The facts about one entry, or about several in a row that have the same. It has leases and rights only below the feature level
- * `Identity`.
+ * Metadata for one log entry, or for consecutive entries that share it. Includes leases and permissions only below
+ * feature level `Identity`.
  */
 export interface Note extends Pick<RevisionRecord, 'endedLeases' | 'leases' | 'rights' | 'user'> {
-  /** The last of the entries. */
+  /** The index of the last entry covered. */
   index: number
-  /** The revision before them. It equals `revision` if no key has changed. */
+  /** The revision before these entries. Equals `revision` if no key changed. */
   readonly after: number
   revision: number
   timeMs: number | undefined
-  /** True if the entry changed leases or rights. Such a note is about no other entry. */
+  /** True if the entry changed leases or permissions. Such a note covers exactly one entry. */
   readonly isEvent: boolean
 }
 
-/** The notes since the previous page, up to an entry. */
+/** The notes since the previous page, up to the entry at `index`. */
 export interface JournalPage {
   readonly index: number
   readonly lostUpTo: number
@@ -50,7 +50,6 @@ const note = message<Note>({
   isEvent: [9, bool],
 })
 
-/** The codec for a page. */
 export const journalPage: Codec<JournalPage> = message<JournalPage>({
   index: [1, uint],
   lostUpTo: [
@@ -64,15 +63,18 @@ export const journalPage: Codec<JournalPage> = message<JournalPage>({
   notes: [3, list(note, 'notes', anyNumber)],
 })
 
-/** A page begins with its length and its CRC32. */
+/** A page starts with its length and its CRC32. */
 const HEAD_BYTES = 8
-/** A file of this many bytes replaces the older one. */
+/** The file is rotated at this size, replacing the older one. */
 const FILE_BYTES = 4 * 1024 * 1024
 
-/** The place where a journal is kept over a restart. */
+/** Storage that keeps a journal across restarts. */
 export type JournalStore = Pick<JournalFile, 'append' | 'read' | 'remove' | 'written'>
 
-/** Keeps the journal over a restart, in two files of the data directory. They are not synced, because a loss only costs times and users. */
+/**
+ * Persists the journal in two files in the data directory. They are not synced, because losing them only loses
+ * timestamps and users.
+ */
 export class JournalFile {
   readonly #newer: string
   readonly #older: string
@@ -86,12 +88,12 @@ export class JournalFile {
     this.#failed = failed
   }
 
-  /** Resolves when everything is written. */
+  /** Resolves when all queued writes have finished. */
   get written(): Promise<void> {
     return this.#queue
   }
 
-  /** Reads the intact pages, and cuts off one that a crash has torn. */
+  /** Reads the intact pages, and truncates a page torn by a crash. */
   async read(): Promise<JournalPage[]> {
     const pages: JournalPage[] = []
     for (const path of [this.#older, this.#newer]) {
@@ -115,7 +117,7 @@ export class JournalFile {
     bytes.writeUInt32BE(body.length)
     bytes.writeUInt32BE(crc32(body), 4)
     this.#enqueue(async () => {
-      // It can hold hashes of passwords.
+      // The file can contain password hashes.
       await appendFile(this.#newer, bytes, { mode: 0o600 })
       this.#bytes += bytes.length
       if (this.#bytes < FILE_BYTES) return

@@ -6,39 +6,43 @@ import { decodeRecovery } from '../../wire/fast-writes.ts'
 import { hasEvent } from '../../wire/revision-record.ts'
 import type { JournalPage, Note } from './journal-file.ts'
 
-/** The memory for notes, and the estimated size of a note or a lease, in bytes. */
+/** The memory limit for notes, and the estimated size of one note or lease. */
 const MOST_BYTES = 24 * 1024 * 1024
 const ITEM_BYTES = 120
 
-/** A leader stamps its log at least every ten seconds. A node whose last stamp is older than this is catching up. */
+/**
+ * A leader appends a timestamp to its log at least every ten seconds. A node whose last timestamp is older than this
+ * is catching up.
+ */
 const FRESH_STAMP_MS = 11_000
 
 const NONE: readonly never[] = Object.freeze([])
 
 export interface JournalParts {
-  /** The time of day, in milliseconds since 1970. */
+  /** The wall-clock time, in milliseconds since the Unix epoch. */
   readonly now: () => number
-  /** True if this node leads in that term. */
+  /** True if this node is the leader in that term. */
   readonly leads: (term: number) => boolean
-  /** The end of the log when the node started. */
+  /** The last log index when the node started. */
   readonly replayEnd: number
   readonly save: (page: JournalPage) => void
   readonly mostBytes?: number
 }
 
 /**
- * The facts about recent revisions that the history lacks: time of day and user. Every node keeps them while an archive is on,
- * because any node may lead next. Below the feature level `Identity`, the journal also stands in for the `EventLog`.
+ * Metadata about recent revisions that the history does not store: wall-clock time and user. Every node keeps it
+ * while the archive is enabled, because any node may become the next leader. Below feature level `Identity`, the
+ * journal also substitutes for the `EventLog`.
  *
- * A node that applies an entry late cannot go by its own clock. It takes the time from the next stamp of the same leader, which
- * follows within a second. Without such a stamp, the time stays unknown.
+ * A node that applies an entry late cannot rely on its own clock. It uses the same leader's next timestamp entry,
+ * which follows within a second. If there is none, the time remains unknown.
  */
 export class Journal {
   /** Notes may be missing up to this revision; -1 if none are. */
   lostUpTo = -1
   readonly #parts: JournalParts
   #notes: Note[] = []
-  /** Those that hold an event themselves. */
+  /** The notes that contain an event. */
   #events: Note[] = []
   #unsaved: Note[] = []
   #bytes = 0
@@ -48,7 +52,7 @@ export class Journal {
   #revision = 0
   #stampedAtMs = 0
 
-  /** @param pages those that were saved before a restart; undefined if the archive begins now */
+  /** @param pages the pages saved before a restart, or undefined if the archive is just starting */
   constructor(machine: StateMachine, parts: JournalParts, pages?: Iterable<JournalPage>) {
     this.#parts = parts
     if (pages === undefined) this.#index = machine.applied.index
@@ -67,7 +71,7 @@ export class Journal {
     this.#revision = machine.revision
   }
 
-  /** Takes note of an entry that has just been applied. */
+  /** Records an entry that has just been applied. */
   applied(entry: LogEntry, machine: StateMachine): void {
     // A snapshot has replaced the state.
     if (machine !== this.#machine) this.#follow(machine)
@@ -133,7 +137,7 @@ export class Journal {
     this.#bytes += sizeOf(note)
   }
 
-  /** Makes room, beginning with the oldest notes: first by keeping one time for each second, then by forgetting. */
+  /** Frees memory, oldest notes first: by coalescing them to one timestamp per second, and then by dropping them. */
   #shrink(toBytes: number): void {
     const kept: Note[] = []
     const secondOf = ({ timeMs = 0 }: Note): number => Math.ceil(timeMs / 1000)
@@ -154,19 +158,19 @@ export class Journal {
     this.#events = this.#notes.filter(holdsEvent)
   }
 
-  /** The note of the entry that made a revision; undefined if it is lost. */
+  /** The note for the entry that created a revision, or undefined if it was lost. */
   noteOf(revision: number): Note | undefined {
     const note = first(this.#notes, (each) => each.revision >= revision)
     return note !== undefined && note.after < revision ? note : undefined
   }
 
-  /** The note of an entry that caused an event; undefined if it is lost. */
+  /** The note for an entry that caused an event, or undefined if it was lost. */
   noteAt(index: number): Note | undefined {
     const note = first(this.#notes, (each) => each.index >= index)
     return note?.index === index ? note : undefined
   }
 
-  /** The first event at or after a revision, and after an entry, among those that only the journal has. */
+  /** The first journal-only event at or after `revision` and after the entry at `index`. */
   eventAfter(revision: number, index: number): Note | undefined {
     return first(this.#events, (note) => note.revision >= revision && note.index > index)
   }
@@ -195,7 +199,7 @@ function hasOnlyKeys(note: Note): boolean {
   return !note.isEvent && !hasEvent(note)
 }
 
-/** Older releases also noted the leases that go with their key. */
+/** Older releases also recorded leases that belong to a single key. */
 function holdsEvent({ leases, endedLeases, rights }: Note): boolean {
   return leases.some(({ isOwn }) => !isOwn) || endedLeases.length > 0 || rights !== undefined
 }
@@ -207,7 +211,7 @@ function canExtend(note: Note | undefined, after: number, user: string | undefin
 function userOf({ kind, data }: LogEntry): string | undefined {
   if (kind === EntryKind.Command) return readUser(data)
   if (kind !== EntryKind.Recovery) return undefined
-  // The fast writes that a new leader brings back share a revision.
+  // The fast writes that a new leader recovers share one revision.
   const users = new Set(decodeRecovery(data).map(({ user }) => user))
   return users.size === 1 ? [...users][0] : undefined
 }

@@ -6,10 +6,11 @@ import type { Base, Catalog } from '../catalog.ts'
 import type { FeedPosition } from './feed.ts'
 
 /**
- * Finds where a new leader can continue an archive that has a base. It prefers the end of the segments, so that older bases lead on
- * without a gap, and falls back to the newest base. If it can continue neither, it returns the former.
+ * Finds where a new leader can resume an archive that has a base. Prefers the end of the segments, which leaves no
+ * gap after older bases, and falls back to the newest base. If it can resume from neither, returns the end of the
+ * segments.
  *
- * @param isComplete true if this node has everything after a position
+ * @param isComplete returns true if this node has everything after a position
  */
 export async function endOf(
   archive: Archive,
@@ -20,7 +21,7 @@ export async function endOf(
   const revision = segments.reduce((most, { last }) => Math.max(most, last), oldest.revision)
   const end = { revision, sequence: 0, index: 0 }
   if (revision === oldest.revision) end.sequence = (await positionOf(archive, oldest))?.sequence ?? 0
-  // Names do not show how far the events go. Events that are written twice do no harm, so the search may end early.
+  // Object names do not show the last event. Writing an event twice is harmless, so the search can stop early.
   for (const segment of segments
     .filter(({ last }) => last === revision)
     .sort((a, b) => b.timeMs - a.timeMs)) {
@@ -37,7 +38,7 @@ export async function endOf(
   return fallback !== undefined && isComplete(fallback) ? fallback : end
 }
 
-/** The reason why a cluster must not continue an archive, whose history is not its own; undefined if it may. */
+/** Returns why this cluster must not continue the archive (it holds a different history), or undefined if it may. */
 export async function conflictOf(
   archive: Archive,
   { bases, segments }: Catalog,

@@ -1,8 +1,8 @@
 import type { Clock, Timer } from '../../clock.ts'
 
-/** Work that is repeated at an interval, whether or not it fails, and never runs twice at once. */
+/** A task that repeats at an interval, even after failures, and never runs concurrently with itself. */
 export class Routine {
-  /** The reason why the last run failed; empty if it did not. */
+  /** Why the last run failed, or empty if it succeeded. */
   error = ''
   readonly #clock: Clock
   readonly #signal: AbortSignal
@@ -13,7 +13,7 @@ export class Routine {
   #isQueued = false
   #timer: Timer | undefined
 
-  /** @param ended is called after each run */
+  /** @param onRunEnd called after each run */
   constructor(
     clock: Clock,
     signal: AbortSignal,
@@ -29,7 +29,7 @@ export class Routine {
     signal.addEventListener('abort', () => this.#timer?.cancel())
   }
 
-  /** Runs it now. Resolves after a run that began after this call, and never rejects. */
+  /** Runs the task now. Resolves after a run that started after this call. Never rejects. */
   run(): Promise<void> {
     if (!this.#isQueued) this.#last = this.#last.then(() => this.#run())
     this.#isQueued = true

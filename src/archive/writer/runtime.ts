@@ -1,4 +1,4 @@
-// The code that a node loads only once it writes an archive.
+// Loaded lazily, only when a node writes an archive.
 export { ZLIB as compression } from '../compression.ts'
 export { openStore } from '../stores/open.ts'
 export { Archiver } from './archiver.ts'

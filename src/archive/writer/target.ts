@@ -5,10 +5,13 @@ import { type ArchiveSettings, newArchiveFolder } from '../../wire/mirroring.ts'
 import type { ObjectStore } from '../stores/object-store.ts'
 import type { ArchiverParts } from './archiver.ts'
 
-/** The time that a new target has to answer, in milliseconds. */
+/** How long a new target has to respond. */
 const TRIAL_MS = 15_000
 
-/** Tries everything that the archiver will do at a target, and chooses the cluster's folder there. Throws a BalsaError. */
+/**
+ * Tests every operation that the archiver needs on a target, and chooses the cluster's directory there. Throws a
+ * BalsaError.
+ */
 export async function tryTarget(
   target: string,
   current: ArchiveSettings | undefined,
@@ -43,7 +46,7 @@ export async function tryTarget(
       folder:
         current?.folder ?? newArchiveFolder(author.clusterName, timeOfDay(clock), replica.randomBytes(4)),
     }
-  // A refusal by the target must not look as if the cluster had refused the user.
+  // An error from the target must not look as if the cluster had denied the user access.
   const Refusal = problem instanceof UnavailableError ? UnavailableError : InvalidArgumentError
   throw new Refusal(
     `${author.nodeId} cannot write an archive there, so nothing was changed. ${problem.message}`,
