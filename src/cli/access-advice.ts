@@ -1,6 +1,7 @@
 /**
- * What to do if a node is there, but TLS or the login keeps the client out. These causes share their codes, and nodes and proxies tell
- * them only in words. Nothing but the advice depends on that, and a test holds the patterns to real nodes. The first match counts.
+ * Advice for when a node is reachable, but TLS or authentication fails. These causes share error codes, and nodes and
+ * proxies distinguish them only in the message. Only the advice depends on these patterns, and a test checks them
+ * against real nodes. The first match wins.
  */
 const ADVICE: readonly (readonly [cause: RegExp, advice: string])[] = [
   [
@@ -53,9 +54,9 @@ const ADVICE: readonly (readonly [cause: RegExp, advice: string])[] = [
   ],
 ]
 
-/** The advice for a message about TLS or the login; undefined for any other message. */
+/** Returns the advice for a TLS or authentication error, or undefined for any other message. */
 export function accessAdvice(message: string): string | undefined {
-  // Quoted keys and names can contain any words.
+  // Quoted keys and names can contain arbitrary text.
   const words = message.replaceAll(/"(?:[^"\\]|\\.)*"/g, '')
   return ADVICE.find(([cause]) => cause.test(words))?.[1]
 }

@@ -10,7 +10,7 @@ import type { Progress } from './progress.ts'
 import { quote } from './shell-words.ts'
 import { formatTime, parseTime } from './times.ts'
 
-/** The options that choose a moment of an archive. */
+/** The options that select a restore point in an archive. */
 export interface MomentFlags {
   readonly at?: number
   readonly revision?: number
@@ -29,7 +29,7 @@ export function addMomentOptions(command: Command): Command {
     )
 }
 
-/** An option whose value is a time, in milliseconds since 1970. */
+/** An option that takes a time. Its value is in milliseconds since the epoch. */
 export function timeOption(flags: string, description: string): Option {
   return new Option(
     flags,
@@ -37,7 +37,7 @@ export function timeOption(flags: string, description: string): Option {
   ).argParser((text) => parseTime(text))
 }
 
-/** Tells an archive, which is a URL or a folder, from a backup file. */
+/** Distinguishes an archive, which is a URL or a directory, from a backup file. */
 export function isArchive(place: string): boolean {
   if (place === '-') return false
   try {
@@ -47,7 +47,7 @@ export function isArchive(place: string): boolean {
   }
 }
 
-/** Opens the archive in a place. Throws UsageError unless there is exactly one. */
+/** Opens the archive at a location. Throws UsageError unless there is exactly one. */
 export async function openTimeline(
   place: string,
   { env }: CliContext,
@@ -72,7 +72,7 @@ export async function openTimeline(
   throw new UsageError(`${store.location} has ${found.length} archives. Specify one:${lines.join('')}`)
 }
 
-/** Finds the moment that the options ask for; by default the newest. */
+/** Finds the restore point that the options select, by default the latest. */
 export async function chooseMoment(timeline: Timeline, { at, revision, base }: MomentFlags): Promise<Moment> {
   if (at === undefined) return timeline.atRevision(revision ?? timeline.end.revision, base)
   if (at <= Math.max(Date.now(), timeline.end.timeMs)) return await timeline.atTime(at, base)
@@ -84,15 +84,15 @@ export async function chooseMoment(timeline: Timeline, { at, revision, base }: M
   )
 }
 
-/** Says which revision was taken, and how a time was understood. */
+/** Describes the selected revision, and how the time was interpreted. */
 export function momentWords({ end }: Timeline, { revision }: Moment, { at }: MomentFlags): string {
-  // An idle cluster and an archive that has stopped look the same, so the user has to know where it ends.
+  // An idle cluster is indistinguishable from a stopped archive, so show where the archive ends.
   const newest =
     revision === end.revision ? ` (the latest: the archive ends at ${formatTime(end.timeMs)})` : ''
   return `${at === undefined ? '' : `${formatTime(at)}, which is `}revision ${revision}${newest}`
 }
 
-/** The same for `--json`. */
+/** Describes the restore point for `--json`. */
 export function momentJson(
   { archive, end }: Timeline,
   { revision, base }: Moment,
@@ -107,7 +107,7 @@ export function momentJson(
   }
 }
 
-/** Shows how much was read, and ends the reading at the signal. */
+/** Returns a callback that reports read progress, and throws once the signal aborts. */
 export function reporting(progress: Progress, signal: AbortSignal): OnRead {
   let total = 0
   return (bytes) => {

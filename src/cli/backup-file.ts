@@ -8,18 +8,18 @@ import type { CliContext } from './context.ts'
 import { UsageError } from './failure.ts'
 import { standardInput } from './standard-input.ts'
 
-/** A backup that was opened for reading. */
+/** A backup opened for reading. */
 export interface BackupSource {
-  /** For messages. */
+  /** The name to use in messages. */
   readonly name: string
-  /** In bytes; 0 if not known. */
+  /** In bytes, or 0 if unknown. */
   readonly size: number
   readonly bytes: AsyncIterable<Uint8Array>
 }
 
 /**
- * Opens a backup: a file, a pipe, or `-` for standard input. Throws a UsageError if it cannot be read.
- * @param signal stops reading, even while no data arrives
+ * Opens a backup from a file, a pipe, or `-` for standard input. Throws UsageError if it cannot be read.
+ * @param signal aborts reading, even while waiting for data
  */
 export async function openBackupFile(
   path: string,
@@ -47,7 +47,7 @@ async function* readable(path: string): AsyncGenerator<Uint8Array> {
   }
 }
 
-/** Reads until the signal. It does not wait for a pending read, because a pipe may never deliver anything. */
+/** Reads until the signal aborts. Does not wait for a pending read, because a pipe may never deliver any data. */
 async function* until(
   source: AsyncIterable<Uint8Array>,
   signal = new AbortController().signal,
@@ -59,7 +59,7 @@ async function* until(
   try {
     for (;;) {
       signal.throwIfAborted()
-      // A race against one promise for the signal would keep every piece in memory.
+      // Racing every read against one shared abort promise would retain every chunk in memory.
       const next = await new Promise<IteratorResult<Uint8Array>>((resolve, reject) => {
         interrupt = reject
         pieces.next().then(resolve, reject)
@@ -72,7 +72,7 @@ async function* until(
   }
 }
 
-/** Reads at least `count` bytes, unless the source ends before. The source that it returns still has them. */
+/** Reads at least `count` bytes, unless the source ends first. The returned source still includes them. */
 export async function peek(
   source: BackupSource,
   count: number,
@@ -96,14 +96,14 @@ export async function peek(
   return { start, source: { ...source, bytes: bytes(), [Symbol.asyncDispose]: close } }
 }
 
-/** Opens a source for reading in any order. One that is piped or decompressed is copied to a temporary file. */
+/** Opens a source for random access. Piped or decompressed input is copied to a temporary file first. */
 export async function openSeekable({ name, size, bytes }: BackupSource): Promise<FileHandle> {
   if (size > 0) return open(name)
   const path = join(tmpdir(), `balsa-${randomUUID()}`)
   let file: FileHandle | undefined
   try {
     file = await open(path, 'wx+', 0o600)
-    // Without a name, the copy goes with the process, however that ends.
+    // Once unlinked, the copy disappears when the process exits, however it exits.
     await unlink(path)
     await writeFile(file, bytes)
     return file
@@ -116,7 +116,7 @@ export async function openSeekable({ name, size, bytes }: BackupSource): Promise
   }
 }
 
-/** Passes the bytes on, and reports after each piece how many there were so far. */
+/** Passes the bytes through, reporting the running total after each chunk. */
 export async function* counted(
   bytes: AsyncIterable<Uint8Array>,
   at: (bytes: number) => void,
@@ -150,7 +150,7 @@ export function summaryJson({ head, meta, tally }: BackupSummary): Record<string
   }
 }
 
-/** A summary for people, on one line. */
+/** A human-readable, one-line summary. */
 export function summaryWords({ head, meta, tally }: BackupSummary): string {
   const keys = `${tally.keys.toLocaleString('en')} ${tally.keys === 1 ? 'key' : 'keys'}`
   const sessions = `${tally.sessions} ${tally.sessions === 1 ? 'session' : 'sessions'}`

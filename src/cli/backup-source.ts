@@ -4,10 +4,10 @@ import type { GlobalOptions } from './global-options.ts'
 import { explainWait } from './progress.ts'
 
 /**
- * Asks the nodes of `--endpoints` for a copy of the cluster's state, and shows progress while it waits. Here
- * `--timeout` limits how long a node may send nothing.
+ * Requests a copy of the cluster's state from the nodes in `--endpoints`, and shows progress while waiting. Here,
+ * `--timeout` limits how long a node may go without sending data.
  *
- * @param signal ends the backup at any time
+ * @param signal aborts the backup at any point
  * @throws BalsaError if no node starts a backup
  */
 export async function askForBackup(

@@ -12,43 +12,43 @@ import { resolveLink } from './files.ts'
 import { write, type CliContext } from './context.ts'
 import { UsageError } from './failure.ts'
 
-/** Time between two attempts to open a named pipe that has no reader yet. */
+/** Interval between attempts to open a named pipe that has no reader yet. */
 const PIPE_POLL_MS = 100
 
-/** The rights of the group to read and write a file. */
+/** The group read and write permission bits. */
 const GROUP = 0o060
 
-/** A partial backup that was not written to for this long is considered abandoned. */
+/** A partial backup that has not been written to for this long is considered abandoned. */
 const ABANDONED_MS = 60 * 60_000
 
-/** Matches the path of a file descriptor of this process. */
+/** Matches a path to one of this process's file descriptors. */
 const DESCRIPTOR = /^\/(?:dev|proc\/self)\/fd\/(\d+)$/
 
 /** The destination of a backup. */
 export interface BackupTarget {
-  /** True if the backup goes to standard output. Then nothing else may be printed there. */
+  /** True if the backup goes to standard output, in which case nothing else may be printed there. */
   readonly isStandardOutput: boolean
-  /** The directory of the file. Absent for a pipe or a device. */
+  /** The directory that contains the file. Absent for a pipe or a device. */
   readonly directory?: string
   write(bytes: Uint8Array): Promise<void>
-  /** Call this when the backup is complete. Makes it durable and gives it its final name. */
+  /** Call when the backup is complete. Makes it durable and moves it to its final name. */
   finish(): Promise<void>
-  /** Call this if the backup failed. Removes everything that was written. */
+  /** Call if the backup failed. Removes everything that was written. */
   abandon(): Promise<void>
 }
 
 interface TargetOptions {
-  /** Replace an existing file. */
+  /** Overwrite an existing file. */
   readonly force: boolean
-  /** Stops waiting for the reader of a pipe. */
+  /** Aborts waiting for the reader of a pipe. */
   readonly signal: AbortSignal
 }
 
 /**
  * Opens the destination of a backup: a new file, or an existing pipe or device. `-` and `/dev/stdout` mean standard
- * output. The reader of a pipe must check for itself that the backup is complete.
+ * output. The reader of a pipe must verify for itself that the backup is complete.
  *
- * @throws UsageError if the file exists already (unless `force`), or cannot be written
+ * @throws UsageError if the file already exists (unless `force` is set), or cannot be written
  */
 export async function openBackupTarget(
   name: string,
@@ -131,7 +131,10 @@ class FileTarget implements BackupTarget {
   }
 }
 
-/** Creates a file that only its owner can read. If it takes the place of another one, the group keeps its rights. */
+/**
+ * Creates a file that only its owner can read. If it replaces another file, that file's group permissions are
+ * preserved.
+ */
 async function openLike(path: string, partial: string): Promise<FileHandle> {
   const file = await open(partial, 'wx', PRIVATE_FILE)
   const old = await stat(path).catch(() => undefined)
@@ -140,7 +143,7 @@ async function openLike(path: string, partial: string): Promise<FileHandle> {
     await file.chown(-1, old.gid)
     await file.chmod(PRIVATE_FILE | (old.mode & GROUP))
   } catch {
-    // It stays private: this user is not in the group.
+    // The user is not in that group, so the file stays private.
   }
   return file
 }
@@ -171,7 +174,7 @@ class StreamTarget implements BackupTarget {
     if (!this.isStandardOutput) this.#stream.destroy()
   }
 
-  /** Waits for a write. The signal ends the wait, because the reader may have stopped reading. */
+  /** Waits for a write. The signal aborts the wait, because the reader may have stopped reading. */
   #until(begin: (done: (error?: Error | null) => void) => void): Promise<void> {
     return new Promise((resolve, reject) => {
       const end = () => reject(this.#signal.reason as Error)
@@ -186,7 +189,9 @@ class StreamTarget implements BackupTarget {
   }
 }
 
-/** Opens a pipe once it has a reader. It polls, because a blocking `open` cannot be ended, even by `process.exit`. */
+/**
+ * Opens a pipe once it has a reader. Polls, because a blocking `open` cannot be interrupted, even by `process.exit`.
+ */
 async function openPipe(path: string, { stderr }: CliContext, signal: AbortSignal): Promise<Socket> {
   for (let tries = 0; ; tries++) {
     try {
@@ -220,7 +225,7 @@ function streamOn(fd: number, name: string): Writable {
   }
 }
 
-/** Removes partial backups of this file that killed runs have left behind. */
+/** Removes partial backups of this file left behind by killed runs. */
 async function removeAbandoned(path: string): Promise<void> {
   const directory = dirname(path)
   const names = await readdir(directory).catch(() => [])
@@ -235,7 +240,7 @@ async function removeAbandoned(path: string): Promise<void> {
 
 async function nameIt(partial: string, path: string): Promise<void> {
   try {
-    // Unlike a rename, a link never replaces a file that somebody else has created meanwhile.
+    // Unlike a rename, a link never overwrites a file that was created in the meantime.
     await link(partial, path)
   } catch (error) {
     const code = (error as NodeJS.ErrnoException).code

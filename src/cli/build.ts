@@ -7,7 +7,10 @@ export interface Build {
   readonly buildCommit?: string | undefined
 }
 
-/** Reads the version from package.json, and the commit from `dist/commit`. @param mainUrl the URL of `dist/cli/main.js` */
+/**
+ * Reads the version from package.json and the commit from `dist/commit`.
+ * @param mainUrl the URL of `dist/cli/main.js`
+ */
 export function readBuild(mainUrl: string): Build {
   const { version } = JSON.parse(readFileSync(new URL('../../package.json', mainUrl), 'utf8')) as Build
   const file = new URL('../commit', mainUrl)

@@ -4,18 +4,18 @@ import { ALIASES, COMMAND_HINTS, OPTION_COMMANDS, OPTION_HINTS } from './aliases
 import { UsageError } from './failure.ts'
 
 /**
- * An operand that can be any text: a key or a value. A command that has one refuses options between its operands,
- * because a script's `put k "$value"` may have any value.
+ * An operand that can be arbitrary text: a key or a value. A command that has one rejects options between its
+ * operands, because `$value` in a script's `put k "$value"` could be anything.
  */
 export class TextArgument extends Argument {}
 
-/** An option in the place of such an operand, as in `cas KEY --absent NEW`. */
+/** An option that takes the place of such an operand, as in `cas KEY --absent NEW`. */
 export class OptionInPlace extends Option {}
 
 /** A `--prefix` that replaces the key operand. As in etcdctl, it can also be a switch that turns the key into a prefix. */
 export class PrefixOption extends Option {}
 
-/** Matches words that look like an option. `-5` and `-----BEGIN` do not. */
+/** Matches arguments that look like an option. `-5` and `-----BEGIN` do not. */
 const OPTION = /^(--?[A-Za-z][A-Za-z0-9-]*)(?:=.*)?$/s
 
 /** Options that print something instead of running the command. */
@@ -23,16 +23,16 @@ const ASKS_FOR_HELP = /^(?:-[hV].*|--help|--version)$/
 
 /** An option with its value, or an operand. */
 interface Part {
-  /** The option's name; undefined for an operand. */
+  /** The option's name, or undefined for an operand. */
   readonly flag: string | undefined
   readonly words: readonly string[]
   /** The index of its first word in the command line. */
   readonly at: number
-  /** True for an option that needs a value but is the last word. */
+  /** True for an option that requires a value but is the last argument. */
   readonly lacksValue: boolean
 }
 
-/** The name of the command in a command line, in its long form. Undefined if there is none. */
+/** The command name in a command line, with aliases resolved. Undefined if there is none. */
 export function commandIn(args: readonly string[], program: Command): string | undefined {
   return operandsOf(partsOf(expandAliases(args, program), program.options))[0]
 }
@@ -90,7 +90,7 @@ function separateOperands(args: readonly string[], command: Command, program: Co
   return [command.name(), ...options, '--', ...operands]
 }
 
-/** Sorts the words of a command line into options and operands. */
+/** Splits a command line into options and operands. */
 function partsOf(args: readonly string[], options: readonly Option[]): Part[] {
   const parts: Part[] = []
   for (let at = 0; at < args.length; at++) {
@@ -110,7 +110,7 @@ function partsOf(args: readonly string[], options: readonly Option[]): Part[] {
   return parts
 }
 
-/** Moves the command's name, which is the first operand, before the options. */
+/** Moves the command name, which is the first operand, ahead of the options. */
 function withNameFirst(parts: readonly Part[]): Part[] {
   const at = parts.findIndex(({ flag }) => flag === undefined)
   return [parts[at]!, ...parts.slice(0, at), ...parts.slice(at + 1)]
@@ -224,7 +224,8 @@ function assertKnownOptions(args: readonly string[], { command, options }: Place
 }
 
 /**
- * Turns `help cluster start` into `cluster start --help`. An unknown name is passed on alone, for commander to refuse.
+ * Rewrites `help cluster start` as `cluster start --help`. An unknown name is passed on without `--help`, for
+ * commander to reject.
  */
 function helpOn(args: readonly string[], program: Command): string[] {
   const [, ...names] = partsOf(args, program.options).flatMap(({ flag, words }) => (flag ? [] : words))
@@ -232,7 +233,7 @@ function helpOn(args: readonly string[], program: Command): string[] {
   for (const [at, name] of names.entries()) {
     const next = commandOf(command, name)
     if (next === undefined) {
-      // If the command takes operands, it would take the name for one and run.
+      // A command that takes operands would treat the name as one, and run.
       const isUnknown = command.commands.length > 0 && command.registeredArguments.length === 0
       return isUnknown ? names.slice(0, at + 1) : [...names.slice(0, at), '--help']
     }

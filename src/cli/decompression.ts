@@ -12,12 +12,12 @@ const ZIP_STARTS = Object.freeze(['504b0304', '504b0506'])
 /** Directories, and the metadata that macOS adds. */
 const NOT_A_FILE = /\/$|^__MACOSX\//
 
-// Loaded late, so that other commands start quickly.
+// Loaded lazily, so that other commands start quickly.
 const zipLibrary = () => import('yauzl')
 
 /**
- * Decompresses a gzip file, or the only file in a zip file, as it is read. Passes other content through. Reading throws
- * DamagedDataError, or UsageError for a zip file that has to be unpacked by hand.
+ * Decompresses a gzip file, or the only file in a zip file, as it is read. Passes other content through. Reading
+ * throws DamagedDataError, or UsageError for a zip file that must be unpacked manually.
  */
 export async function decompressed(given: BackupSource, signal?: AbortSignal): Promise<BackupSource> {
   const { start, source } = await peek(given, 4)

@@ -1,23 +1,25 @@
-// A terminal obeys control characters. So whoever may write a key could clear the screen of whoever reads it, hide lines, or set the
-// clipboard. The escapes are those of JSON, so that JSON still means the same afterwards.
+// Terminals interpret control characters, so anyone who can write a key could clear a reader's screen, hide lines or
+// set the clipboard. The escapes are JSON's, so escaping JSON output does not change its meaning.
 
-/** Control characters, line separators, and the characters that reorder the text around them. */
+/** Control characters, line separators, and bidirectional text controls. */
 const CONTROLS = /[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu
 
 const SHORT: Readonly<Record<string, string>> = Object.freeze({ '\n': '\\n', '\r': '\\r', '\t': '\\t' })
 
-/** The destination of text: a terminal, or else a pipe or a file. */
+/** Where text is written: a terminal, a pipe or a file. */
 export interface Destination {
   readonly isTTY?: boolean
 }
 
-/** Escapes the control characters of a text for a terminal, except for line breaks and tabs. Pipes and files get it unchanged. */
+/** Escapes control characters for a terminal, except newlines and tabs. Text for pipes and files is unchanged. */
 export function escapeText(text: string, { isTTY }: Destination): string {
   if (isTTY !== true) return text
   return text.replace(CONTROLS, (found) => (found === '\n' || found === '\t' ? found : escapeOf(found)))
 }
 
-/** Like `escapeText`, but for a part of a line, in which line breaks and tabs would pass for further rows and columns. */
+/**
+ * Like `escapeText`, but for a field within a line, where newlines and tabs would look like extra rows and columns.
+ */
 export function escapeField(text: string, { isTTY }: Destination): string {
   return isTTY === true ? text.replace(CONTROLS, escapeOf) : text
 }

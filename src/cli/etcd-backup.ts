@@ -18,7 +18,7 @@ interface Conversion extends IncompleteFlag {
   readonly disableAuth: boolean
 }
 
-/** Writes a snapshot for etcd from the backup that a node sends. */
+/** Writes an etcd snapshot from a backup streamed by a node. */
 export function convertStream(
   { head, chunks }: BackupStream,
   conversion: Conversion,
@@ -41,7 +41,7 @@ export function convertStream(
   })
 }
 
-/** Writes a snapshot for etcd from a backup file. */
+/** Writes an etcd snapshot from a backup file. */
 export function convertFile(path: string, conversion: Conversion): Promise<BackupSummary> {
   const { context, signal } = conversion
   return convert(conversion, async (writer) => {

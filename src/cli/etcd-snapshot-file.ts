@@ -3,7 +3,7 @@ import { BOLT_START, isBolt } from '../storage/etcd-snapshot/bolt-reader.ts'
 import type { EtcdSnapshot } from '../storage/etcd-snapshot/reading.ts'
 import { type BackupSource, peek } from './backup-file.ts'
 
-/** Tells a snapshot of etcd from a backup by its first bytes. The source that it returns still has them. */
+/** Distinguishes an etcd snapshot from a backup by its first bytes. The returned source still includes them. */
 export async function recognize(
   given: BackupSource,
 ): Promise<BackupSource & AsyncDisposable & { readonly isEtcd: boolean }> {
@@ -11,7 +11,7 @@ export async function recognize(
   return { ...source, isEtcd: isBolt(start) }
 }
 
-/** Describes a snapshot that was restored with these rights, for people and for `--json`. */
+/** Describes a snapshot that was restored with these users and roles, as text and for `--json`. */
 export function describeSnapshot(
   snapshot: EtcdSnapshot,
   rights: EtcdRestoring['rights']['table'],

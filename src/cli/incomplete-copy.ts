@@ -4,17 +4,17 @@ import { IncompleteCopyError } from './failure.ts'
 
 type Mirroring = SnapshotMeta['mirroring']
 
-/** The flag that accepts a standby's incomplete copy, which may be the last copy of anything. */
+/** The flag that accepts a standby's incomplete copy, which may be the only copy left. */
 export interface IncompleteFlag {
   readonly allowIncomplete?: boolean
 }
 
-/** The option for `IncompleteFlag`. */
+/** The command-line option for `IncompleteFlag`. */
 export function allowIncompleteOption(): Option {
   return new Option('--allow-incomplete', 'accept data from a standby that has not finished copying its source')
 }
 
-/** Says that a state is a standby's incomplete copy; undefined if it is not. */
+/** Returns a warning if the state is a standby's incomplete copy, otherwise undefined. */
 export function incompleteWarning({ following }: Mirroring, name: string): string | undefined {
   if (following?.copyingAfter === undefined) return undefined
   return `${name} holds a standby's incomplete copy of ${following.source}, so keys may be missing or outdated.`

@@ -5,23 +5,26 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { type CliContext, write } from './context.ts'
 import { SAME_SIGNAL_MS } from './signals.ts'
 
-/** The time between the request to end and the kill, in milliseconds. Docker gives a container twice as much. */
+/** Time between SIGTERM and SIGKILL, in milliseconds. Docker gives a container twice as long. */
 const GRACE_MS = 5000
 
-/** The marks of a command and of those around it, as in `balsa lock a -- balsa lock b -- …`. */
+/**
+ * The variable that holds the markers of a command and its enclosing commands, as in `balsa lock a -- balsa lock b --
+ * …`.
+ */
 const MARK = 'BALSA_COMMAND_ID'
 
-/** The signals that end a command. */
+/** The signals that terminate a command. */
 const ENDING = ['SIGTERM', 'SIGHUP', 'SIGINT', 'SIGQUIT'] as const
 
-/** The signals of keys, such as ctrl-C. A terminal sends them to the command, too. */
+/** Signals generated from the keyboard, such as by Ctrl-C. The terminal sends them to the command, too. */
 const KEYS: readonly string[] = ['SIGINT', 'SIGQUIT']
 
 interface JobOptions {
   readonly context: CliContext
-  /** Variables that are added to the environment. */
+  /** Extra environment variables. */
   readonly env: Readonly<Record<string, string>>
-  /** Default: the command has the standard input of this process. */
+  /** By default, the command inherits this process's standard input. */
   readonly input?: Uint8Array | undefined
 }
 
@@ -29,20 +32,20 @@ type Exit = [code: number | null, signal: NodeJS.Signals | null]
 
 export interface JobEnd {
   readonly exitCode: number
-  /** The last signal that asked this process to end meanwhile. */
+  /** The last termination signal that this process received while the command was running. */
   readonly signal: string | undefined
 }
 
 /**
- * A command that is never left behind: on a signal, it is ended with everything that it has started. If it ends by
- * itself, what it has started may stay.
+ * A child command that is never orphaned: on a signal, it is terminated along with all of its descendants. If it
+ * exits on its own, its descendants may keep running.
  */
 export class Job {
-  /** Resolves when it has ended. Rejects if it cannot be started. */
+  /** Resolves when the command has exited. Rejects if it cannot be started. */
   readonly ended: Promise<JobEnd>
   readonly #context: CliContext
   readonly #descendants: Descendants
-  /** When to kill what is still running. */
+  /** When to kill any processes that are still running. */
   #killAt = Infinity
   #ending: Promise<void> | undefined
   #hurry = (): void => {}
@@ -54,7 +57,7 @@ export class Job {
       env: { ...process.env, ...env, [MARK]: marks },
       stdio: [input === undefined ? 'inherit' : 'pipe', 'inherit', 'inherit'],
     })
-    // The command does not have to read it.
+    // The command is not required to read its input.
     child.stdin?.on('error', () => {}).end(input)
     this.#context = context
     this.#descendants = new Descendants(child, mark)
@@ -65,14 +68,17 @@ export class Job {
     this.ended = this.#untilEnded(exit, input === undefined && context.stdin.isTTY === true)
   }
 
-  /** Asks everything to end, and kills what is still there after this time. A later call can only shorten it. */
+  /**
+   * Sends SIGTERM to all processes, and kills any that remain after the grace period. A later call can only shorten
+   * it.
+   */
   end(graceMs: number): void {
     this.#killAt = Math.min(this.#killAt, performance.now() + graceMs)
     this.#ending ??= this.#endAll()
     this.#hurry()
   }
 
-  /** @param isInteractive what to do about ctrl-C is the command's business: an editor goes on */
+  /** @param isInteractive leave Ctrl-C to the command: an editor, for example, keeps running */
   async #untilEnded(exit: Promise<Exit>, isInteractive: boolean): Promise<JobEnd> {
     let last: string | undefined
     let askedAt: number | undefined
@@ -89,10 +95,10 @@ export class Job {
     })
     try {
       const [code, signal] = await exit
-      // It did not end by itself, so it could not take care of what it has started.
+      // The command did not exit on its own, so it could not clean up its descendants.
       if (signal !== null || last !== undefined) this.end(GRACE_MS)
       await this.#ending
-      // As in shells: 128 and more for a signal.
+      // As in shells, a signal is reported as 128 plus its number.
       return { exitCode: code ?? 128 + constants.signals[signal!], signal: last }
     } finally {
       for (const { name, heard } of listeners) this.#context.signals.off(name, heard)
@@ -106,8 +112,8 @@ export class Job {
       const running = this.#running()
       if (running.length === 0) return
       const leftMs = this.#killAt - performance.now()
-      // Processes that start after the signal are cleaning up, and get the same deadline. `su` stops itself when it sees
-      // its child stopped.
+      // Processes started after the signal are doing cleanup, and get the same deadline. SIGCONT is needed because
+      // `su` suspends itself when it sees its child suspended.
       for (const pid of running) send(pid, leftMs <= 0 ? 'SIGKILL' : 'SIGCONT')
       if (leftMs < -1000 && !isTold) {
         isTold = true
@@ -121,9 +127,7 @@ export class Job {
     }
   }
 
-  /**
-   * Asks everything to end. Pauses all processes first, or one could start another that the signal does not reach.
-   */
+  /** Sends SIGTERM to all processes. Suspends them all first, or one could spawn a child that misses the signal. */
   #askAll(): void {
     const stopped = new Set<number>()
     for (let found = this.#running(); found.length > 0;) {
@@ -132,7 +136,7 @@ export class Job {
       found = this.#running().filter((pid) => !stopped.has(pid))
     }
     for (const pid of stopped) send(pid, 'SIGTERM')
-    // Children first, or their parents would see them stopped.
+    // Resume children first, or their parents would see them suspended.
     for (const pid of [...stopped].reverse()) send(pid, 'SIGCONT')
   }
 
@@ -144,7 +148,7 @@ export class Job {
 }
 
 function send(pid: number, signal: NodeJS.Signals): void {
-  // Windows has no signals: a process is killed, and only this takes its children along.
+  // Windows has no signals. A process can only be killed, and only taskkill also kills its children.
   if (process.platform === 'win32') {
     if (signal === 'SIGTERM' || signal === 'SIGKILL') spawnSync('taskkill', ['/pid', `${pid}`, '/t', '/f'])
     return
@@ -152,42 +156,41 @@ function send(pid: number, signal: NodeJS.Signals): void {
   try {
     process.kill(pid, signal)
   } catch {
-    // It has just ended, or belongs to another user, as with sudo.
+    // It has just exited, or belongs to another user, as with sudo.
   }
 }
 
-/** A running process. */
 interface RunningProcess {
   readonly pid: number
   readonly parent: number
-  /** Distinguishes it from an earlier process with the same id. Empty if the system does not tell. */
+  /** Distinguishes the process from an earlier one with the same pid. Empty if the system does not report it. */
   readonly startedAt: string
 }
 
 /**
- * Finds a command and everything that it has started.
+ * Finds a command and all of its descendants.
  *
- * A process group of its own would be simpler. But only the group in the foreground of a terminal may read from it, and
- * whoever kills the whole group of `balsa lock`, as a shell does, means the command, too.
+ * A separate process group would be simpler. But only a terminal's foreground group can read from it, and killing the
+ * whole group of `balsa lock`, as a shell does, is meant to include the command.
  *
- * On Linux, it also finds orphans: all have inherited a mark in their environment. On macOS, an orphan is found only if
- * it was seen before its parent ended. On Windows, the system ends the children of a process together with it.
+ * On Linux, orphans are found too, because they inherit a marker in their environment. On macOS, an orphan is found
+ * only if it was seen before its parent exited. On Windows, the system terminates a process's children along with it.
  */
 class Descendants {
   readonly #command: ChildProcess
   readonly #mark: string
-  /** The processes that were found, by their numbers, with the time of their start. */
+  /** The start time of each process found so far, by pid. */
   readonly #seen = new Map<number, string>()
-  /** Processes that have nothing to do with the command, and never will. */
+  /** Processes known to be unrelated to the command. */
   readonly #strangers = new Set<string>()
 
-  /** @param mark a string in the command's environment, and in no other */
+  /** @param marker a string that appears only in the command's environment */
   constructor(command: ChildProcess, mark: string) {
     this.#command = command
     this.#mark = mark
   }
 
-  /** The numbers of those that run now. */
+  /** The pids of the command and its descendants that are currently running. */
   running(): readonly number[] {
     const { pid, exitCode, signalCode } = this.#command
     const command = exitCode === null && signalCode === null ? pid : undefined
@@ -198,7 +201,7 @@ class Descendants {
         (one) => one.pid === command || this.#seen.get(one.pid) === one.startedAt || this.#isMarked(one),
       ),
     )
-    // The set grows while it is read, until it has the children of all that are in it.
+    // The set grows during iteration until it contains all descendants.
     for (const parent of found) for (const one of all) if (one.parent === parent.pid) found.add(one)
     for (const one of found) this.#seen.set(one.pid, one.startedAt)
     return Array.from(found, (one) => one.pid)
@@ -210,23 +213,23 @@ class Descendants {
     try {
       const environment = readFileSync(`/proc/${pid}/environ`)
       if (environment.includes(this.#mark)) return true
-      // While a process loads a program, it has none.
+      // The environment is empty while a process is in the middle of an exec.
       if (environment.length > 0) this.#strangers.add(name)
     } catch {
-      // It belongs to another user, or has just ended.
+      // It belongs to another user, or has just exited.
       this.#strangers.add(name)
     }
     return false
   }
 }
 
-/** All processes of this machine that have not ended. Undefined if the system does not tell. */
+/** All live processes on this machine. Undefined if the system cannot list them. */
 function processes(): RunningProcess[] | undefined {
   if (process.platform === 'linux') return processesOfLinux()
   return process.platform === 'win32' ? undefined : processesByPs()
 }
 
-/** Minimal containers have no `ps`. */
+/** Reads /proc, because minimal containers have no `ps`. */
 function processesOfLinux(): RunningProcess[] {
   return readdirSync('/proc').flatMap((name) => {
     if (!/^\d+$/.test(name)) return []
@@ -237,7 +240,7 @@ function processesOfLinux(): RunningProcess[] {
       const [state, parent, startedAt] = [fields[0]!, Number(fields[1]), fields[19]!]
       return hasEnded(state) ? [] : [{ pid: Number(name), parent, startedAt }]
     } catch {
-      return [] // It has just ended.
+      return [] // It has just exited.
     }
   })
 }
@@ -252,7 +255,7 @@ function processesByPs(): RunningProcess[] | undefined {
   })
 }
 
-/** A zombie has ended, and its parent has yet to take note. */
+/** A zombie has exited, but has not yet been reaped by its parent. */
 function hasEnded(state: string): boolean {
   return state.startsWith('Z')
 }

@@ -3,16 +3,16 @@ import { conditionOf, problemsOf } from '../overview.ts'
 import { withoutErrno } from './plain-errors.ts'
 import type { Cell } from './terminal.ts'
 
-/** A column of a table, with a cell for each node. */
+/** A table column, with one cell per node. */
 export interface Column {
   readonly title: string
   readonly cells: readonly Cell[]
 }
 
-/** The left-aligned columns. All others have numbers. */
+/** The left-aligned columns. All others are numeric. */
 const TEXTS: ReadonlySet<string> = new Set(['', 'node', 'role', 'address', 'health', 'version', 'space'])
 
-/** Makes a column for each title. What a node has not told is a dash. */
+/** Builds a column for each title. A value that a node did not report is shown as a dash. */
 export function columnsOf(
   nodes: readonly NodeStatus[],
   titles: Record<string, (node: NodeStatus) => Cell | number | null>,
@@ -28,12 +28,12 @@ export function isNumeric(title: string): boolean {
   return !TEXTS.has(title)
 }
 
-/** A node's health in a word or two, and in colour. */
+/** A node's health as a short, colored label. */
 export function healthCell(node: NodeStatus): Cell {
   return { text: conditionOf(node), colour: node.health === 'serving' ? 'good' : 'bad' }
 }
 
-/** A line for each problem of the cluster. */
+/** One line for each problem in the cluster. */
 export function problemLines(status: ClusterStatus): string[] {
   return problemsOf(status).map(({ node, message }) => withoutErrno(node ? `${node}: ${message}` : message))
 }

@@ -4,7 +4,10 @@ import { durationMs, TIME_UNITS } from '../config/duration.ts'
 import { SettingProblem } from '../config/setting-kinds.ts'
 import { shellPath } from '../config/shell-path.ts'
 
-/** Makes the reader of an option that takes a whole number. @param what names the number, if the option does not */
+/**
+ * Creates a parser for an integer option.
+ * @param label describes the number in errors, if the option name does not
+ */
 export function wholeNumber(lowest: number, highest = Infinity, what = ''): (text: string) => number {
   return (text) => {
     const value = /^\d+$/.test(text) ? Number(text) : Number.NaN
@@ -14,15 +17,15 @@ export function wholeNumber(lowest: number, highest = Infinity, what = ''): (tex
   }
 }
 
-/** Reads a number of things. */
+/** Parses a positive count. */
 export const parseCount = wholeNumber(1)
 
-/** Reads a revision of the store, such as the modRevision of an entry. */
+/** Parses a store revision, such as an entry's modRevision. */
 export const parseRevision = wholeNumber(1, Infinity, 'a revision: ')
 
 /**
- * Reads the name of a directory that may have to be made. Shells do not replace the `~` in `--dir=~/balsa`, so that would make one that is
- * called `~`. If there is one already, it is taken.
+ * Parses the name of a directory that may need to be created. Shells do not expand the `~` in `--dir=~/balsa`, which
+ * would create a directory named `~`. Such a path is accepted only if it already exists.
  */
 export function parseDirectory(text: string): string {
   const found = shellPath(text)
@@ -30,7 +33,10 @@ export function parseDirectory(text: string): string {
   throw new InvalidArgumentError(`It ${found.why}. Use ${found.meant}`)
 }
 
-/** An option that takes a duration of at most `longestDays`. Its value is in milliseconds. @param leastMs 0 or 1 */
+/**
+ * An option that takes a duration of up to `maxDays`. Its value is in milliseconds.
+ * @param minMs 0 or 1
+ */
 export function durationOption(flags: string, description: string, longestDays = 1, leastMs = 1): Option {
   return new Option(flags, description).argParser((text) =>
     checked(() => parseDuration(text, longestDays, leastMs)),
@@ -44,7 +50,7 @@ export function formerName(option: Option, flags: string): Option {
   return Object.assign(new Option(flags), option, { flags, long, attributeName }).hideHelp()
 }
 
-/** Reads a duration with its unit, such as `500ms`, `5s` or `12h`, into milliseconds. Throws a SettingProblem. */
+/** Parses a duration with a unit, such as `500ms`, `5s` or `12h`, into milliseconds. Throws a SettingProblem. */
 function parseDuration(text: string, longestDays = 1, leastMs = 1): number {
   const value = durationMs(text)
   if (value === undefined)
@@ -54,10 +60,10 @@ function parseDuration(text: string, longestDays = 1, leastMs = 1): number {
   return value
 }
 
-/** The longest `--ttl` of a key, in days. */
+/** The maximum `--ttl` of a key, in days. */
 export const MAX_TTL_DAYS = 36_500
 
-/** Turns a problem with an option's value into commander's own error, which names the option. */
+/** Converts a SettingProblem to commander's own error, which names the option. */
 export function checked<T>(parse: () => T): T {
   try {
     return parse()

@@ -1,7 +1,7 @@
 import { STORE_COMMANDS } from './commands/store.ts'
 import { type Commands, group } from './run.ts'
 
-/** The commands that talk to a running cluster. The shell has them, too. */
+/** The commands that connect to a running cluster. They are also available in the shell. */
 const CLIENT_COMMANDS: Commands = Object.freeze({
   ...group('Read and write keys:', STORE_COMMANDS),
   ...group('Bulk operations:', {
@@ -35,7 +35,7 @@ const CLIENT_COMMANDS: Commands = Object.freeze({
   }),
 })
 
-/** Every command of `balsa`, in the order of its help. */
+/** Every `balsa` command, in the order shown in the help. */
 export const COMMANDS: Commands = Object.freeze({
   ...CLIENT_COMMANDS,
   ...group('Set up and run nodes:', {

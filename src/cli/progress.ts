@@ -2,24 +2,24 @@ import type { Writable } from 'node:stream'
 import cliProgress from 'cli-progress'
 import { write } from './context.ts'
 
-/** Time between two lines of progress if there is no terminal to show a bar, in milliseconds. */
+/** Interval between progress lines when there is no terminal for a bar, in milliseconds. */
 const LINE_MS = 5000
 
 const MB = 1_000_000
 
-/** A wait that takes longer than this is explained, in milliseconds. */
+/** How long to wait before explaining a delay, in milliseconds. */
 const WAIT_MS = 1000
 
-/** Shows the progress of one task. At its end the display goes away, and the terminal is as before. */
+/** Shows the progress of one task. Disposing of it clears the display and restores the terminal. */
 export interface Progress extends Disposable {
   /** @param keys the number of keys so far, if known */
   at(bytes: number, keys?: number): void
 }
 
 /**
- * Shows progress: a bar on a terminal, else a line now and then.
+ * Shows progress as a bar on a terminal, otherwise as a periodic line.
  *
- * @param total the expected number of bytes, which may be an estimate; 0 if not known
+ * @param total the expected number of bytes, which may be an estimate, or 0 if unknown
  */
 export function showProgress(
   stream: Writable & { readonly isTTY?: boolean },
@@ -29,7 +29,7 @@ export function showProgress(
   return stream.isTTY === true ? new Bar(stream, what, total) : new Lines(stream, what, total)
 }
 
-/** Explains a wait: first after WAIT_MS, then every LINE_MS, until it is disposed of. */
+/** Prints the reason for a delay after WAIT_MS, then every LINE_MS until disposed. */
 export function explainWait(stream: Writable, words: () => string): Disposable {
   const tell = () => {
     void write(stream, `${words()} …\n`)
@@ -58,7 +58,7 @@ class Bar implements Progress {
   }
 
   at(bytes: number, keys?: number): void {
-    // The total may be an estimate, so the bar must not go beyond it.
+    // The total may be an estimate, so clamp the bar to it.
     this.#bar.update(Math.min(bytes, this.#bar.getTotal()), { text: textOf(bytes, keys) })
   }
 

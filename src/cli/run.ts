@@ -9,7 +9,7 @@ import { addGlobalOptions } from './global-options.ts'
 /** Adds a command to the program. */
 export type AddCommand = (program: Command, invocation: Invocation) => void
 
-/** The commands by their names. The file of each is loaded only when it is needed, so that `balsa get` starts fast. */
+/** Command loaders by name. Each module is loaded lazily, so that `balsa get` starts quickly. */
 export type Commands = Readonly<Record<string, () => Promise<AddCommand>>>
 
 const EXAMPLES = `
@@ -24,10 +24,10 @@ Exit codes: 0 success, 1 not found or condition not met, 2 usage error,
 
 /**
  * Runs the program.
- * @param args the arguments without the names of Node and script
+ * @param args the arguments, without the Node executable and script
  * @param commands the available commands
- * @param program has no commands yet
- * @returns the exit code. It never throws; errors are printed on standard error.
+ * @param program a program with no commands added yet
+ * @returns the exit code. Never throws; errors are printed to standard error.
  */
 export async function run(
   args: readonly string[],
@@ -39,7 +39,7 @@ export async function run(
   try {
     const name = commandIn(args, program) ?? ''
     const load = Object.hasOwn(commands, name) ? commands[name] : undefined
-    // The help and an unknown name need all of them.
+    // Help and unknown command names need all commands loaded.
     await addCommands(program, invocation, load ? { [name]: load } : commands)
     await program.parseAsync(readCommandLine(args, program), { from: 'user' })
     return invocation.exitCode
@@ -51,7 +51,7 @@ export async function run(
   }
 }
 
-/** Loads the commands, and adds them to the program. */
+/** Loads the commands and adds them to the program. */
 export async function addCommands(
   program: Command,
   invocation: Invocation,
@@ -60,7 +60,7 @@ export async function addCommands(
   for (const add of await Promise.all(Object.values(commands).map((load) => load()))) add(program, invocation)
 }
 
-/** Puts commands under a heading in the help. */
+/** Groups commands under a heading in the help. */
 export function group(heading: string, commands: Commands): Commands {
   const grouped = Object.entries(commands).map(([name, load]) => {
     const loadInGroup = async (): Promise<AddCommand> => {
@@ -72,7 +72,7 @@ export function group(heading: string, commands: Commands): Commands {
   return Object.fromEntries(grouped)
 }
 
-/** The program with its global options, and without commands. */
+/** Creates the program with its global options but no commands. */
 export function newProgram({ stdout, stderr, version, buildCommit }: CliContext): Command {
   const program = new Command('balsa')
     .description('A small, trustworthy key-value store replicated by Raft.')
@@ -87,24 +87,24 @@ export function newProgram({ stdout, stderr, version, buildCommit }: CliContext)
     .configureOutput({
       writeOut: (text) => void stdout.write(text),
       writeErr: (text) => void stderr.write(text),
-      // Commander also throws the error. It is printed once, in `run`, which can print it as JSON.
+      // Commander also throws the error. It is printed once, in `run`, which can format it as JSON.
       outputError: () => {},
     })
   addGlobalOptions(program)
   return program
 }
 
-/** Beside a longer term, the descriptions would not fit into 80 columns. */
+/** With a longer term, the descriptions would not fit in 80 columns. */
 const LONGEST_TERM = 29
 
-/** The list of all commands has only their names, so that most fit on one line. */
+/** The top-level list shows only command names, so that most entries fit on one line. */
 function subcommandTerm(command: Command): string {
   if (!command.parent?.parent) return command.name()
   const term = new Help().subcommandTerm(command)
   return term.length > LONGEST_TERM ? `${command.name()} ...` : term
 }
 
-/** The text after a semicolon is left to the command's own help. */
+/** In the top-level list, the text after a semicolon is omitted. It appears in the command's own help. */
 function subcommandDescription(command: Command): string {
   return command.parent?.parent ? command.description() : command.description().split(';')[0]!
 }
@@ -113,7 +113,7 @@ function isHelp({ code }: CommanderError): boolean {
   return code === 'commander.help' || code === 'commander.helpDisplayed' || code === 'commander.version'
 }
 
-/** True if `--json` was given. It works even if the arguments cannot be parsed. */
+/** True if `--json` was passed. Works even if the arguments cannot be parsed. */
 function wantsJson(args: readonly string[]): boolean {
   const end = args.indexOf('--')
   return (end < 0 ? args : args.slice(0, end)).includes('--json')

@@ -1,10 +1,10 @@
 import { UsageError } from './failure.ts'
 
 /**
- * Splits a line into words as a shell does. Spaces separate words. Single quotes keep everything as it is. In double
- * quotes, `\n`, `\t`, `\r`, `\0`, `\"` and `\\` are escapes. Outside of quotes, a backslash keeps the next character as
- * it is. A `#` at the start of a word begins a comment.
- * @throws UsageError if a quote is not closed or the line ends in a backslash
+ * Splits a line into words like a shell. Whitespace separates words. Single quotes preserve everything literally. In
+ * double quotes, `\n`, `\t`, `\r`, `\0`, `\"` and `\\` are escapes. Outside quotes, a backslash escapes the next
+ * character. A `#` at the start of a word begins a comment.
+ * @throws UsageError if a quote is unterminated or the line ends in a backslash
  */
 export function splitWords(line: string): string[] {
   const { words, last, openQuote, quoteColumn, endsInBackslash } = readLine(line)
@@ -15,18 +15,18 @@ export function splitWords(line: string): string[] {
 
 /** A line that may end in the middle of a word. */
 export interface TypedLine {
-  /** The words that a space has ended. */
+  /** The complete words, each followed by whitespace. */
   readonly words: string[]
-  /** The word at the very end, if there is one. */
+  /** The unfinished word at the end of the line, if any. */
   last?: string
-  /** The index at which that word begins, or would begin. */
+  /** The index at which that word starts, or would start. */
   lastAt: number
   openQuote?: "'" | '"'
   quoteColumn?: number
   endsInBackslash?: boolean
 }
 
-/** Reads a line by the rules of `splitWords`, as far as it has been typed. */
+/** Parses a partially typed line by the rules of `splitWords`. */
 export function readLine(text: string): TypedLine {
   const line: TypedLine = { words: [], lastAt: 0 }
   for (let at = 0; at < text.length; at++) {
@@ -56,9 +56,9 @@ export function readLine(text: string): TypedLine {
 }
 
 /**
- * What must be typed after the line for its last word to become `word`, in bash or Balsa's shell. An open quote stays
- * open. Undefined if the line ends in a backslash that this word does not need.
- * @param word begins with the last word of the line, and has no control characters
+ * Returns the text to append to the line so that its last word becomes `word`, in bash or Balsa's shell. An open
+ * quote stays open. Returns undefined if the line ends in a backslash that this word does not need.
+ * @param word starts with the last word of the line, and contains no control characters
  */
 export function restOfWord(
   { last = '', openQuote, endsInBackslash }: TypedLine,
@@ -76,7 +76,7 @@ function escapeWithin(openQuote: TypedLine['openQuote'], text: string): string {
   return text.replaceAll(/[\s!"#$&'()*;<>?[\\\]^`{|}~]/g, '\\$&')
 }
 
-/** Quotes a word for a POSIX shell, if it needs quotes. */
+/** Quotes a word for a POSIX shell, if necessary. */
 export function quote(word: string): string {
   return /^[A-Za-z0-9_@%+=:,./-]+$/.test(word) ? word : `'${escapeWithin("'", word)}'`
 }

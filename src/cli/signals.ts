@@ -1,23 +1,21 @@
 import type { EventEmitter } from 'node:events'
 import { constants } from 'node:os'
 
-/**
- * The signals that ask a process to end. SIGHUP is one only with `withHangup`: a node that it kills loses nothing.
- */
+/** The termination signals. SIGHUP is handled only with `withHangup`, because a node that it kills loses nothing. */
 export const SIGNALS = Object.freeze(['SIGINT', 'SIGTERM'] as const)
 
-/** Reports the signals that ask this process to stop. */
+/** Reports the termination signals that this process receives. */
 export interface StopSignal extends Disposable {
-  /** Resolves to the name of the first signal, or to `disconnect` if the parent process has ended. */
+  /** Resolves to the name of the first signal, or to `disconnect` if the parent process has exited. */
   readonly asked: Promise<string>
-  /** Calls `run` for every signal after the first, but not for the same one, delivered twice. */
+  /** Calls `run` for every signal after the first, ignoring duplicate deliveries of the same one. */
   onRepeat(run: () => void): void
 }
 
 /**
- * Listens for the signals that ask a process to end. While it listens, they do not kill the process.
- * @param options withParent: also stop when the channel to the parent process closes, so that a child never outlives a
- *   parent that was killed. withHangup: also on SIGHUP, when the terminal is closed
+ * Listens for termination signals. Until it is disposed, they do not kill the process.
+ * @param options `withParent`: also stop when the IPC channel to the parent closes, so that a child never outlives a
+ *   killed parent. `withHangup`: also stop on SIGHUP, when the terminal is closed
  */
 export function stopSignal(
   source: EventEmitter,
@@ -54,8 +52,8 @@ export function stopSignal(
 }
 
 /**
- * Ends process 1 of a container when a signal asks it to. The kernel ends every other process by itself, but this one only if it listens.
- * A command that listens, too, decides for itself.
+ * Makes PID 1 in a container exit on a termination signal. The kernel terminates any other process by default, but
+ * ignores signals that PID 1 does not handle. A command with its own listener takes precedence.
  */
 export function endProcessOne(source: EventEmitter, exit: (code: number) => void): void {
   for (const name of SIGNALS) {
@@ -65,13 +63,13 @@ export function endProcessOne(source: EventEmitter, exit: (code: number) => void
   }
 }
 
-/** A second signal within this time is the same ctrl-C, delivered twice: by the terminal and by npm. */
+/** A second signal within this time is the same Ctrl-C, delivered by both the terminal and npm. */
 export const SAME_SIGNAL_MS = 1000
 
-/** A signal ended the command before it had finished. The message names the signal. */
+/** A signal interrupted the command. The message names the signal. */
 export class InterruptedError extends Error {
   override readonly name = 'InterruptedError'
-  /** 128 plus the signal's number, as in shells. */
+  /** 128 plus the signal number, as in shells. */
   readonly exitCode: number
 
   constructor(signal: string) {
@@ -81,10 +79,10 @@ export class InterruptedError extends Error {
 }
 
 /**
- * Runs work that must clean up when it is interrupted. The first signal aborts the work, a second one kills the
+ * Runs work that must clean up when interrupted. The first signal aborts the work, and a second one kills the
  * process.
  * @returns the result of the work
- * @throws InterruptedError if the work was aborted. This is also the reason of the AbortSignal that the work gets
+ * @throws InterruptedError if the work was aborted. This is also the reason of the AbortSignal passed to the work
  */
 export async function interruptible<T>(
   source: EventEmitter,

@@ -4,8 +4,8 @@ import { type CliContext, write } from './context.ts'
 import { UsageError } from './failure.ts'
 
 /**
- * The stream that `-` stands for.
- * @throws UsageError if standard input is closed or /dev/null, or if a shell reads it
+ * Returns the stream that `-` refers to.
+ * @throws UsageError if standard input is closed or /dev/null, or if `balsa shell` is reading it
  */
 export function standardInput({ stdin, shellClient }: CliContext): CliContext['stdin'] {
   if (shellClient !== undefined)
@@ -16,10 +16,10 @@ export function standardInput({ stdin, shellClient }: CliContext): CliContext['s
   throw new UsageError('"-" reads from standard input, but it is closed or not readable')
 }
 
-/** The longest accepted standard input, in bytes. Far more than any request can have. */
+/** Maximum size of standard input in bytes. Far larger than any request can be. */
 const LONGEST_INPUT = 256 * 1024 * 1024
 
-/** Reads all of standard input. Throws UsageError if there is none, or too much. */
+/** Reads all of standard input. Throws UsageError if it is unavailable or too large. */
 export async function readStandardInput(context: CliContext): Promise<Buffer> {
   const stdin = standardInput(context)
   if (stdin.isTTY === true) {
@@ -36,7 +36,7 @@ export async function readStandardInput(context: CliContext): Promise<Buffer> {
   return Buffer.concat(chunks)
 }
 
-/** True if the descriptor can be read. Node replaces a closed standard input by /dev/null. */
+/** True if the descriptor is readable. Node replaces a closed standard input with /dev/null. */
 function isSource(fd: number): boolean {
   try {
     const found = fstatSync(fd)

@@ -2,7 +2,7 @@ import Table from 'cli-table3'
 import type { CliContext } from './context.ts'
 import { escapeField } from './escape.ts'
 
-/** Escapes and colours a part of a line for a terminal. Pipes and files get it unchanged. */
+/** Escapes and colors a field for a terminal. Text for pipes and files is unchanged. */
 export interface Colours {
   plain(text: string): string
   good(text: string): string
@@ -10,7 +10,7 @@ export interface Colours {
   strong(text: string): string
 }
 
-/** Uses colours only on a terminal, and not if NO_COLOR is set (https://no-color.org). */
+/** Uses colors only on a terminal, and only if NO_COLOR is not set (https://no-color.org). */
 export function colours(context: Pick<CliContext, 'stdout' | 'env'>): Colours {
   const wanted = context.stdout.isTTY === true && (context.env.NO_COLOR ?? '') === ''
   const plain = (text: string) => escapeField(text, context.stdout)
@@ -19,14 +19,14 @@ export function colours(context: Pick<CliContext, 'stdout' | 'env'>): Colours {
   return { plain, good: paint(32), bad: paint(31), strong: paint(1) }
 }
 
-/** No colours, and no escapes. */
+/** No colors and no escaping. */
 export const UNPAINTED: Colours = Object.freeze({ plain: String, good: String, bad: String, strong: String })
 
-/** The text of a cell in a table, with or without a colour. */
+/** The text of a table cell, optionally with a color. */
 export type Cell = string | { readonly text: string; readonly colour: keyof Colours }
 
 /**
- * Draws a table for people.
+ * Renders a human-readable table.
  * @param numeric the right-aligned columns
  */
 export function drawTable(
@@ -38,7 +38,7 @@ export function drawTable(
   const table = new Table({
     head: head.map((title) => paint.strong(title)),
     colAligns: head.map((title) => (numeric.has(title) ? 'right' : 'left')),
-    // Turns off the package's own colours, which it would write to files, too.
+    // Turn off the package's default colors, which it would also write to files.
     style: { head: [], border: [] },
   })
   const painted = (cell: Cell) =>
@@ -47,7 +47,10 @@ export function drawTable(
   return table.toString()
 }
 
-/** Breaks a text into lines between its words, and indents all but the first. A command in back-ticks stays whole, to be copied. */
+/**
+ * Wraps text at word boundaries and indents all lines but the first. A command in backticks is never split, so that
+ * it can be copied.
+ */
 export function wrap(text: string, width: number): string[] {
   const [first = '', ...words] = text.match(/(?:`[^`]*`|[^ ])+/g) ?? []
   const lines = [first]

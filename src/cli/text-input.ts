@@ -6,19 +6,22 @@ import type { CliContext } from './context.ts'
 import { UsageError } from './failure.ts'
 import { readStandardInput, standardInput } from './standard-input.ts'
 
-/** The name of a source of text in messages. */
+/** The name to use for a text source in messages. */
 export function sourceName(path: string): string {
   return path === '-' ? 'standard input' : path
 }
 
-/** Reads the text of a file, or of standard input for `-`. Throws UsageError if it cannot be read, or is in an unknown encoding. */
+/**
+ * Reads text from a file, or from standard input for `-`. Throws UsageError if it cannot be read or has an unknown
+ * encoding.
+ */
 export async function readText(path: string, context: CliContext): Promise<string> {
   return usable(path, async () =>
     textIn(path === '-' ? await readStandardInput(context) : await readFile(path)),
   )
 }
 
-/** The same text in pieces as they come, for what may be long. */
+/** Like `readText`, but streams the text in chunks, for input that may be large. */
 export async function* textPieces(path: string, context: CliContext): AsyncGenerator<string> {
   const reader = new TextReader()
   const bytes = path === '-' ? standardInput(context) : createReadStream(path)
@@ -35,7 +38,7 @@ export async function* textPieces(path: string, context: CliContext): AsyncGener
   }
 }
 
-/** Turns errors about the source or its encoding into a UsageError, because the caller can correct them. */
+/** Converts errors about the source or its encoding to a UsageError, because the user can fix them. */
 async function usable<T>(path: string, work: () => T | Promise<T>): Promise<T> {
   try {
     return await work()

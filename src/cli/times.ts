@@ -7,8 +7,9 @@ const ZONE = /(?<zone>z|utc|(?<zoneHours>[+-](?:0\d|1[0-4]))(?::?(?<zoneMinutes>
 const TIME = new RegExp(`^(?:${DAY.source}[ t]?)?(?:${CLOCK.source})? ?${ZONE.source}?$`)
 
 /**
- * Reads a time as people write it, into milliseconds since 1970: an age (`5m`, `1h30m ago`), a time of day (`10:31`, the last time
- * that it was), or a day with or without one (`yesterday 10:31`, `2026-12-24T10:31:05Z`). The default zone is this machine's.
+ * Parses a human-friendly time into milliseconds since the epoch: an age (`5m`, `1h30m ago`), a time of day (`10:31`,
+ * its most recent occurrence), or a date with an optional time (`yesterday 10:31`, `2026-12-24T10:31:05Z`). Defaults
+ * to the local time zone.
  */
 export function parseTime(text: string, nowMs = Date.now()): number {
   const plain = text.trim().toLowerCase()
@@ -51,12 +52,15 @@ export function parseTime(text: string, nowMs = Date.now()): number {
 
 function parseDay(day: string): number {
   const ms = Date.parse(day)
-  // Date takes February 30 for a day in March.
+  // Date treats February 30 as a day in March.
   if (!Number.isNaN(ms) && new Date(ms).toISOString().startsWith(day)) return ms
   throw new InvalidArgumentError(`${day} is not a valid date. Expected YYYY-MM-DD.`)
 }
 
-/** Finds the instant at which clocks showed a time. Where summer time begins there is none, and where it ends there are two. */
+/**
+ * Converts a wall-clock time to an instant. When daylight saving time starts there may be none, and when it ends
+ * there may be two.
+ */
 function instantOf(wallMs: number, offsetAt: (ms: number) => number): number {
   const offsets = [...new Set([offsetAt(wallMs - UNITS.d), offsetAt(wallMs + UNITS.d)])]
   const fitting = offsets.filter((offset) => offsetAt(wallMs - offset) === offset)
@@ -66,7 +70,7 @@ function instantOf(wallMs: number, offsetAt: (ms: number) => number): number {
   )
 }
 
-/** Writes a time in this machine's zone, in a form that `parseTime` reads: `2026-12-24 10:31:05.120+01:00`. */
+/** Formats a time in the local time zone, in a form that `parseTime` accepts: `2026-12-24 10:31:05.120+01:00`. */
 export function formatTime(ms: number): string {
   const offset = localOffset(ms)
   return new Date(ms + offset).toISOString().replace('T', ' ').replace('Z', formatOffset(offset))

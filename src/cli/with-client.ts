@@ -7,7 +7,7 @@ import { escapeField } from './escape.ts'
 import { endpointsWarning, globalOptions, type GlobalOptions } from './global-options.ts'
 import type { ClusterStatus } from '../client/status.ts'
 
-/** Given to the action of every command that talks to a cluster. */
+/** Passed to the action of every command that connects to a cluster. */
 export interface Call {
   readonly invocation: Invocation
   readonly client: CliClient
@@ -15,8 +15,8 @@ export interface Call {
 }
 
 /**
- * Runs an action with a client, always closes the client, and stores the exit code in the invocation. If no majority of
- * the nodes can be reached, it reports that early. Then it also ends the action, unless the user gave a time-out.
+ * Runs an action with a client, always closes the client, and stores the exit code in the invocation. Reports early
+ * if a majority of nodes is unreachable, and then also aborts the action, unless the user set a timeout.
  */
 export async function withClient(
   command: Command,
@@ -53,26 +53,28 @@ export async function withClient(
   }
 }
 
-/** Replaces an error from one node by the problem found in the status of all nodes, which explains more. */
+/** Replaces an error from one node with the more informative problem found in the status of all nodes. */
 function explained(error: unknown, problem: string): unknown {
   if (!(error instanceof BalsaError)) return error
   if (!error.outcomeUnknown) return new UnavailableError(problem, { cause: error })
   return new OutcomeUnknownError(`${problem}. The write may or may not have been applied`, { cause: error })
 }
 
-/** Prints the result as one line of JSON with `--json`, else the words. */
+/** Prints the result as one line of JSON with `--json`, otherwise prints the message. */
 export async function printResult(call: Call, result: unknown, words: string): Promise<void> {
   const text = call.options.json ? JSON.stringify(result) : words
   await write(call.invocation.context.stdout, `${text}\n`)
 }
 
-/** Like `printResult`, for a table with colours. All text of others in it must have gone through `Colours`. */
+/** Like `printResult`, for a colored table. All untrusted text in it must have been escaped through `Colors`. */
 export async function printTable(call: Call, result: unknown, table: string): Promise<void> {
   if (call.options.json) await printResult(call, result, '')
   else await draw(call.invocation.context.stdout, `${table}\n`)
 }
 
-/** Explains on standard error why the exit code is not 0. With `--json`, the result on standard output says it. */
+/**
+ * Explains a nonzero exit code on standard error. Prints nothing with `--json`, where the result already shows it.
+ */
 export async function printMiss(call: Call, words: string): Promise<void> {
   const { stderr } = call.invocation.context
   if (!call.options.json) await write(stderr, `balsa: ${escapeField(words, stderr)}\n`)
@@ -96,22 +98,20 @@ export async function suggestPrefix(
   }
 }
 
-/**
- * The first check comes this long after the start of the call, the second this long after the first, in milliseconds.
- */
+/** Delays before the first check and between the first and second checks, in milliseconds. */
 const FIRST_LOOK_MS = 1000
 const SECOND_LOOK_MS = 700
 
-/** Time limit for a node to answer such a check, in milliseconds. */
+/** Timeout for a node to respond to a check, in milliseconds. */
 const LOOK_MS = 1500
 
 /**
- * Checks during a long call whether it can succeed at all. Nodes may be out of reach for a moment, so a problem counts
- * only if two checks find one.
+ * Checks whether a slow call can succeed at all. Nodes may be briefly unreachable, so a problem counts only if both
+ * checks find one.
  *
- * @param signal ends the watch
- * @returns the reason why no majority can be reached, or a message that no endpoint is a client address. Undefined if a
- *   majority can be reached, or if the watch was ended
+ * @param signal cancels the checks
+ * @returns why a majority is unreachable, or a message that no endpoint is a client address. Undefined if a majority
+ *   is reachable or the checks were canceled
  */
 async function missingMajority(client: CliClient, signal: AbortSignal): Promise<string | undefined> {
   try {
@@ -121,9 +121,9 @@ async function missingMajority(client: CliClient, signal: AbortSignal): Promise<
     await sleep(SECOND_LOOK_MS, undefined, { signal })
     return problemOf(await client.status({ timeoutMs: LOOK_MS }))
   } catch (error) {
-    // The user has not asked for the status.
+    // The user did not request the status, so drop that prefix.
     if (error instanceof InvalidArgumentError) return error.message.replace(/^status: /, '')
-    // The watch was ended, or the check failed. Then the call itself will report the problem.
+    // The check was canceled or failed. The call itself will report any problem.
     return undefined
   }
 }
@@ -136,10 +136,10 @@ function problemOf({ nodes }: ClusterStatus): string | undefined {
   const names = silent.map(({ id, clientAddress }) =>
     [id, clientAddress].filter((part) => part !== '').join(' at '),
   )
-  // Only the answer tells who is behind a single address.
+  // With a single address, the node behind it is unknown until it responds.
   if (nodes.length === 1 && nodes[0]!.id === '')
     return nodes[0]!.health.replace(/^unreachable: /, 'no node is reachable: ')
-  // A node that runs, but with which TLS fails, says more than those that are down.
+  // A running node that fails TLS is more informative than nodes that are down.
   const refused = silent.find(({ health }) => accessAdvice(health) !== undefined)
   const cause = refused?.health.replace(/^unreachable:/, ';') ?? ''
   if (answering === 0) return `no node is reachable: ${names.join(', ')}${cause}`

@@ -3,21 +3,21 @@ import { isIP } from 'node:net'
 import type * as X509 from '@peculiar/x509'
 import type { Subject } from './subject.ts'
 
-/** The clocks of two machines differ. A new certificate is valid at once for those that are up to an hour behind. */
+/** Allows for clock skew: a new certificate is immediately valid on machines that are up to an hour behind. */
 const BACKDATED_MS = 3_600_000
 
 const SIGNATURE = { name: 'ECDSA', hash: 'SHA-256' } as const
 
-/** The number of a list, which grows with each (RFC 5280, section 5.2.3). */
+/** The OID of the CRL number, which increases with each list (RFC 5280, section 5.2.3). */
 const LIST_NUMBER = '2.5.29.20'
 
-/** Loads the library when it is needed: that takes as long as many a command. */
+/** Loads the library lazily, because loading it takes as long as running a typical command. */
 async function library(): Promise<typeof X509> {
-  await import('reflect-metadata') // The library looks for what this adds to `Reflect`.
+  await import('reflect-metadata') // The library depends on what this adds to `Reflect`.
   return import('@peculiar/x509')
 }
 
-/** Signs certificates and lists with a key on the curve P-256. Takes and returns them in PEM. */
+/** Signs certificates and revocation lists with a P-256 key. Takes and returns them as PEM. */
 export class Authority {
   readonly #x509: typeof X509
   readonly #certificate: X509.X509Certificate
@@ -34,11 +34,11 @@ export class Authority {
     return new Authority(x509, new x509.X509Certificate(certificate), await signingKey(key))
   }
 
-  /** Makes the certificate of a new authority. It signs itself. */
+  /** Creates the self-signed certificate of a new CA. */
   static async found(key: KeyObject, until: Date): Promise<string> {
     const { BasicConstraintsExtension, KeyUsageFlags, KeyUsagesExtension, ...x509 } = await library()
     const publicKey = publicKeyOf(key)
-    // Two authorities with one name would be hard to tell apart.
+    // Two CAs with the same name would be hard to tell apart.
     const name = [{ CN: [`Balsa authority ${randomBytes(4).toString('hex')}`] }]
     const certificate = await x509.X509CertificateGenerator.create({
       subject: name,
@@ -49,7 +49,7 @@ export class Authority {
       notBefore: new Date(Date.now() - BACKDATED_MS),
       notAfter: until,
       extensions: [
-        // It signs certificates of nodes and clients, not of other authorities.
+        // The CA signs node and client certificates, but not intermediate CAs.
         new BasicConstraintsExtension(true, 0, true),
         new KeyUsagesExtension(KeyUsageFlags.keyCertSign | KeyUsageFlags.cRLSign, true),
         await x509.SubjectKeyIdentifierExtension.create(publicKey),
@@ -58,7 +58,7 @@ export class Authority {
     return pem(certificate)
   }
 
-  /** Makes a certificate for a private key. */
+  /** Issues a certificate for a private key. */
   async issue({ kind, name, hosts }: Subject, key: KeyObject, until: Date): Promise<string> {
     const x509 = this.#x509
     const { clientAuth, serverAuth } = x509.ExtendedKeyUsage
@@ -66,7 +66,7 @@ export class Authority {
     const extensions: X509.Extension[] = [
       new x509.BasicConstraintsExtension(false, undefined, true),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
-      // A node dials other nodes, too.
+      // A node is also a client of the other nodes.
       new x509.ExtendedKeyUsageExtension(kind === 'node' ? [serverAuth, clientAuth] : [clientAuth]),
       await x509.SubjectKeyIdentifierExtension.create(publicKey),
       await x509.AuthorityKeyIdentifierExtension.create(this.#certificate.publicKey),
@@ -80,17 +80,17 @@ export class Authority {
     return this.#sign([{ CN: [name] }], publicKey, extensions, until)
   }
 
-  /** Makes a certificate that differs from the old one only in its serial number and its time. */
+  /** Issues a certificate that differs from the old one only in its serial number and validity period. */
   async renew(old: string, until: Date): Promise<string> {
     const { subjectName, publicKey, extensions } = new this.#x509.X509Certificate(old)
     return this.#sign(subjectName.toJSON(), publicKey.rawData, extensions, until)
   }
 
   /**
-   * Makes the list of revoked certificates anew.
+   * Creates a new certificate revocation list.
    *
-   * @param list the old one, whose entries stay; undefined if there is none
-   * @param added the certificates that are revoked now
+   * @param list the previous list, whose entries are kept, or undefined if there is none
+   * @param added the certificates to revoke
    */
   async revoke(list: string | undefined, added: readonly string[], until: Date): Promise<string> {
     const { AuthorityKeyIdentifierExtension, Extension, ...x509 } = this.#x509
@@ -118,7 +118,7 @@ export class Authority {
         new Extension(LIST_NUMBER, false, integer(Date.now())),
       ],
     })
-    // The name that OpenSSL looks for is not the one that the library writes.
+    // OpenSSL expects a different PEM label than the one the library writes.
     return pem(made).replaceAll(' CRL-', ' X509 CRL-')
   }
 
@@ -155,7 +155,7 @@ function pem(made: X509.X509Certificate | X509.X509Crl): string {
   return `${made.toString('pem')}\n`
 }
 
-/** Encodes a number of 48 bits in DER. */
+/** Encodes a 48-bit integer in DER. */
 function integer(value: number): Uint8Array {
   const bytes = Buffer.from([2, 6, 0, 0, 0, 0, 0, 0])
   bytes.writeUIntBE(value, 2, 6)

@@ -16,20 +16,20 @@ import { CLIENT_PREFIX, plainHost, type Subject } from './subject.ts'
 
 const DAY_MS = 86_400_000
 const AUTHORITY_DAYS = 3650
-/** Certificates that end within this many days are renewed. */
+/** Certificates that expire within this many days are renewed. */
 export const RENEWAL_DAYS = 30
 
 export const AUTHORITY = 'ca'
 const CERTIFICATE = '.crt'
 const KEY = '.key'
-/** The list of revoked certificates. */
+/** The certificate revocation list. */
 const LIST = 'ca.crl'
-/** Certificates that were renewed, but may still be valid. Their keys are those of the new ones. */
+/** Certificates that were renewed but may still be valid. They share their keys with their replacements. */
 const REPLACED = 'replaced.pem'
 /** OpenSSL's name for P-256. */
 const CURVE = 'prime256v1'
 
-/** A certificate and its private key, as files. */
+/** The files of a certificate and its private key. */
 export interface CertificateFiles extends Subject {
   readonly certificate: string
   readonly key: string
@@ -37,11 +37,12 @@ export interface CertificateFiles extends Subject {
 }
 
 /**
- * A directory with an authority and the certificates that it has signed: `ca.crt`, `ca.key`, `ca.crl`, `n1.crt`,
- * `n1.key`, `client-app.crt`, …
+ * A directory that holds a CA and the certificates it has signed: `ca.crt`, `ca.key`, `ca.crl`, `n1.crt`, `n1.key`,
+ * `client-app.crt`, …
  *
- * Existing files are never overwritten, except for the list and renewed certificates. A renewed certificate keeps its
- * key: so only one file changes, in one step, and a program that reads both always gets a matching pair.
+ * Existing files are never overwritten, except for the revocation list and renewed certificates. A renewed
+ * certificate keeps its key, so only one file changes, atomically, and a program that reads both always gets a
+ * matching pair.
  */
 export class CertificateDirectory {
   readonly path: string
@@ -53,7 +54,7 @@ export class CertificateDirectory {
     this.#authority = authority
   }
 
-  /** @throws UsageError if the directory has no authority */
+  /** @throws UsageError if the directory has no CA */
   static open(path: string): CertificateDirectory {
     const { certificate } = filesIn(path, AUTHORITY)
     if (!existsSync(certificate))
@@ -61,7 +62,7 @@ export class CertificateDirectory {
     return new CertificateDirectory(path, readCertificate(certificate))
   }
 
-  /** Opens the directory. Makes it, an authority and an empty list, if they are missing. */
+  /** Opens the directory. Creates it, the CA and an empty revocation list if they are missing. */
   static async init(path: string): Promise<CertificateDirectory> {
     makePrivateDirectory(path)
     const { certificate, key } = filesIn(path, AUTHORITY)
@@ -72,7 +73,7 @@ export class CertificateDirectory {
     return directory
   }
 
-  /** The files of the authority. */
+  /** The CA's files. */
   get authority(): {
     readonly certificate: string
     readonly key: string
@@ -83,8 +84,8 @@ export class CertificateDirectory {
   }
 
   /**
-   * Returns the certificate of a node or client. Makes it if there is none.
-   * @throws UsageError if there is one that lacks a host
+   * Returns the certificate of a node or client, creating it if necessary.
+   * @throws UsageError if an existing certificate does not cover all of the hosts
    */
   async provide(subject: Subject, days: number): Promise<CertificateFiles> {
     const stem = subject.kind === 'client' ? CLIENT_PREFIX + subject.name : subject.name
@@ -101,7 +102,7 @@ export class CertificateDirectory {
     )
   }
 
-  /** All certificates that this authority has signed. */
+  /** All certificates signed by this CA. */
   list(): readonly CertificateFiles[] {
     const stems = readdirSync(this.path)
       .filter((name) => name.endsWith(CERTIFICATE) && name !== AUTHORITY + CERTIFICATE)
@@ -110,7 +111,7 @@ export class CertificateDirectory {
     return stems.filter((stem) => this.#hasSigned(stem)).map((stem) => this.#read(stem))
   }
 
-  /** Makes new certificates for those that end soon, or for all. Returns the new ones. */
+  /** Renews the certificates that expire soon, or all of them. Returns the new ones. */
   async renew({ days, all = false }: { days: number; all?: boolean }): Promise<CertificateFiles[]> {
     const soon = inDays(RENEWAL_DAYS)
     const renewed: CertificateFiles[] = []
@@ -126,10 +127,10 @@ export class CertificateDirectory {
   }
 
   /**
-   * Revokes the certificate of a node or a client, and those that it has replaced. Removes its files: with a new
-   * certificate for the same key, whoever has stolen the key would be let in again.
+   * Revokes a node or client certificate, along with any that it replaced. Deletes its files, because a new
+   * certificate for the same key would readmit anyone who has stolen that key.
    *
-   * @param name as in the names of its files, or that of a client
+   * @param name the file name without its extension, or the name of a client
    */
   async revoke(name: string): Promise<CertificateFiles> {
     const all = this.list()
@@ -152,7 +153,7 @@ export class CertificateDirectory {
     return found
   }
 
-  /** Adds certificates to the list of revoked ones. It is valid for as long as the authority. */
+  /** Adds certificates to the revocation list, which is valid for as long as the CA. */
   async #list(added: readonly string[]): Promise<void> {
     const { list, until } = this.authority
     const signer = await this.#signing()
@@ -173,7 +174,9 @@ export class CertificateDirectory {
     return { kind: isClient ? 'client' : 'node', name, hosts, ...files, until: endOf(found) }
   }
 
-  /** Reads the key of the authority only when something is to be signed. At other times it may be kept elsewhere. */
+  /**
+   * Reads the CA key only when there is something to sign, so that it can be stored elsewhere the rest of the time.
+   */
   #signing(): Promise<Authority> {
     return (this.#signer ??= this.#readSigner())
   }
@@ -190,7 +193,7 @@ export class CertificateDirectory {
     return Authority.of(readFileSync(certificate, 'utf8'), found)
   }
 
-  /** No certificate is valid for longer than that of its authority. */
+  /** A certificate never outlives its CA. */
   #until(days: number): Date {
     const end = endOf(this.#authority)
     if (end < new Date())
@@ -201,23 +204,27 @@ export class CertificateDirectory {
 }
 
 /**
- * The certificate and the key of one owner. @param stem `ca`, the id of a node, or `client-` and the name of a client
+ * The paths of a certificate and its key.
+ * @param stem `ca`, a node id, or `client-` followed by a client name
  */
 export function filesIn(path: string, stem: string): { readonly certificate: string; readonly key: string } {
   return { certificate: join(path, stem + CERTIFICATE), key: join(path, stem + KEY) }
 }
 
-/** The list of revoked certificates. */
+/** The path of the certificate revocation list. */
 export function listIn(path: string): string {
   return join(path, LIST)
 }
 
-/** The date of a moment, as in 2027-01-31. */
+/** Formats a date, such as 2027-01-31. */
 export function dayOf(moment: Date): string {
   return moment.toISOString().slice(0, 10)
 }
 
-/** The private key in a file. Makes it if there is none. A run that was interrupted may have left one. */
+/**
+ * Reads the private key from a file, or generates it if the file is missing. An interrupted run may have left one
+ * behind.
+ */
 function keyIn(path: string): KeyObject {
   if (!existsSync(path)) {
     const { privateKey } = generateKeyPairSync('ec', { namedCurve: CURVE })
@@ -240,7 +247,7 @@ function writeNew(path: string, text: string, mode = 0o644): void {
   writeFileSync(path, text, { flag: 'wx', mode, flush: true })
 }
 
-/** Writes a file in the place of an old one, in one step. */
+/** Atomically replaces a file. */
 function replace(path: string, text: string): void {
   writeFileSync(`${path}.new`, text, { flush: true })
   renameSync(`${path}.new`, path)
@@ -262,7 +269,7 @@ function endOf(certificate: X509Certificate): Date {
   return new Date(certificate.validTo)
 }
 
-/** The alternative names of a certificate. Node gives them as `DNS:n1, IP Address:0:0:0:0:0:0:0:1`. */
+/** The subject alternative names of a certificate. Node reports them as `DNS:n1, IP Address:0:0:0:0:0:0:0:1`. */
 function hostsOf({ subjectAltName = '' }: X509Certificate): string[] {
   const names = subjectAltName.split(', ').filter((name) => name !== '')
   return names.map((name) => plainHost(name.slice(name.indexOf(':') + 1)))

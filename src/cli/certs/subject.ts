@@ -5,28 +5,28 @@ import { SETTINGS } from '../../config/settings.ts'
 /** The owner of a certificate. */
 export interface Subject {
   readonly kind: 'node' | 'client'
-  /** The id of the node, or the name of the client. */
+  /** The node id or client name. */
   readonly name: string
-  /** The host names and IP addresses at which others reach the node. Empty for a client. */
+  /** The host names and IP addresses at which the node is reachable. Empty for a client. */
   readonly hosts: readonly string[]
 }
 
-/** The names of a machine for itself. */
+/** The loopback names and addresses. */
 const LOCALHOST = ['localhost', '127.0.0.1', '::1'] as const
 
-/** A DNS name. Its first label may be `*`, which stands for any one label. */
+/** A DNS name. Its first label may be the wildcard `*`, which matches any single label. */
 const HOST =
   /^(?:\*\.)?[A-Za-z0-9_](?:[A-Za-z0-9_-]*[A-Za-z0-9_])?(?:\.[A-Za-z0-9_](?:[A-Za-z0-9_-]*[A-Za-z0-9_])?)*$/
 
-/** The length of a common name is limited to 64 characters. Those allowed here are safe in the name of a file. */
+/** A common name is limited to 64 characters. The characters allowed here are safe in file names. */
 const CLIENT = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$/
 
-/** Begins the file names of clients, so that a client can have the name of a node. */
+/** Prefixes client file names, so that a client can have the same name as a node. */
 export const CLIENT_PREFIX = 'client-'
 
 /**
- * Reads `id=host,host`. Without hosts, the node is reached on its own machine only. `localhost` stands for all names of
- * the own machine. Throws a SettingProblem.
+ * Parses `id=host,host`. Without hosts, the node is reachable only on its own machine. `localhost` stands for all
+ * loopback names and addresses. Throws a SettingProblem.
  */
 export function parseNode(text: string): Subject {
   const [id, ...rest] = text.split('=')
@@ -49,12 +49,12 @@ export function parseNode(text: string): Subject {
   return { kind: 'node', name, hosts: [...new Set(all)].filter((host) => host !== plainHost(name)) }
 }
 
-/** The one way to write a host: in small letters, and an IPv6 address as short as it can be. */
+/** Normalizes a host: lowercase, with an IPv6 address in its shortest form. */
 export function plainHost(host: string): string {
   return isIP(host) === 6 ? new URL(`http://[${host}]`).hostname.slice(1, -1) : host.toLowerCase()
 }
 
-/** Reads the name of a client. Throws a SettingProblem. */
+/** Parses a client name. Throws a SettingProblem. */
 export function parseClient(text: string): Subject {
   if (!CLIENT.test(text))
     throw new SettingProblem(

@@ -17,15 +17,15 @@ export interface ClusterFileNode {
   readonly restartCommand: string
 }
 
-/** The content of `DIR/cluster.json`. */
+/** The contents of `DIR/cluster.json`. */
 export interface ClusterFile {
-  /** Undefined means the default name. A restored cluster has a name of its own. */
+  /** Undefined means the default name. A restored cluster has its own name. */
   readonly clusterName: string | undefined
-  /** The `host:port` at which the relay takes commands, if the cluster has a relay: see docs/chaos.md. */
+  /** The `host:port` of the relay's control server, if the cluster has a relay. See docs/chaos.md. */
   readonly control?: string | undefined
-  /** The URL at which `cluster start` takes the requests of `cluster add` and `cluster remove`. */
+  /** The URL at which `cluster start` accepts requests from `cluster add` and `cluster remove`. */
   readonly manager?: string | undefined
-  /** The nodes with which the cluster began. Undefined if they are those that it has. */
+  /** The nodes that formed the cluster. Undefined if they are the same as the current nodes. */
   readonly founders?: readonly Founder[] | undefined
   readonly nodes: readonly ClusterFileNode[]
 }
@@ -35,7 +35,7 @@ export type Founder = Pick<ClusterFileNode, 'id' | 'peerAddress'>
 const fileOf = (dir: string) => join(dir, 'cluster.json')
 
 /**
- * The nodes that were last started in a directory. Undefined if none ever were.
+ * Reads the nodes that were last started in a directory. Returns undefined if none ever were.
  * @throws UsageError if the file was not written by `cluster start`
  */
 export function readClusterFile(dir: string): ClusterFile | undefined {
@@ -76,19 +76,20 @@ function parsed(text: string): {
   try {
     return (JSON.parse(text) as object | null) ?? {}
   } catch {
-    return {} // The caller reports that the file is invalid, and what to do about it.
+    return {} // The caller reports the invalid file and how to fix it.
   }
 }
 
 /**
- * Marks an empty directory as being filled. No cluster starts there until `writeClusterFile` replaces the mark.
- * @throws if the directory is marked already or cannot be written
+ * Marks an empty directory as having a restore in progress. No cluster can start there until `writeClusterFile`
+ * replaces the marker.
+ * @throws if the directory is already marked or is not writable
  */
 export function markUnfinished(dir: string): void {
   writeFileSync(fileOf(dir), `${JSON.stringify({ restoring: true })}\n`, { flag: 'wx' })
 }
 
-/** Removes the mark. */
+/** Removes the marker written by `markUnfinished`. */
 export function removeMark(dir: string): void {
   rmSync(fileOf(dir), { force: true })
 }
@@ -104,7 +105,7 @@ function isNode(value: unknown): value is ClusterFileNode {
   )
 }
 
-/** The entry of a node in the file. */
+/** Builds a node's entry in the file. */
 export function fileEntry(
   { id, clientAddress, peerAddress, dataDir, restartCommand }: Omit<ClusterFileNode, 'pid'>,
   pid: number | null,
@@ -112,7 +113,7 @@ export function fileEntry(
   return { id, pid, clientAddress, peerAddress, dataDir, restartCommand }
 }
 
-/** Replaces `DIR/cluster.json` in one step, because a script may read it at any moment. */
+/** Replaces `DIR/cluster.json` atomically, because a script may read it at any time. */
 export function writeClusterFile(dir: string, file: ClusterFile): void {
   const { clusterName, control, manager, founders, nodes } = file
   mkdirSync(dir, { recursive: true })
@@ -125,9 +126,9 @@ export function writeClusterFile(dir: string, file: ClusterFile): void {
 }
 
 /**
- * Returns the nodes that are running, each with its current process id. The id in the file may be out of date, because
- * somebody may have restarted the node since.
- * @param ask asks nodes for their status
+ * Returns the running nodes with their current process ids. The id in the file may be out of date, because the node
+ * may have been restarted manually.
+ * @param getStatus requests the status from the given nodes
  */
 export async function runningNodes(
   nodes: readonly ClusterFileNode[],
@@ -142,7 +143,7 @@ export async function runningNodes(
   )
   return candidates.flatMap((node) => {
     const found = answers.map((answer) => processOf(node, answer)).find((pid) => pid !== undefined)
-    // A node that hangs or is still starting does not answer. Then the process id in the file is used.
+    // A node that is hung or still starting does not respond, so fall back to the process id in the file.
     const pid = found ?? (node.pid !== null && lives(node.pid) ? node.pid : undefined)
     return pid === undefined ? [] : [{ ...node, pid }]
   })

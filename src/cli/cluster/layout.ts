@@ -4,11 +4,11 @@ import { variableNames, variableOf } from '../../config/variables.ts'
 import { quote } from '../shell-words.ts'
 import { PEER_PORT_OFFSET } from './ports.ts'
 
-/** A local cluster has this many nodes, from this client port on, unless the user says otherwise. */
+/** The default size and first client port of a local cluster. */
 export const DEFAULT_NODES = 3
 export const DEFAULT_BASE_PORT = 7001
 
-/** A node and its addresses. */
+/** A node's id and addresses. */
 export interface Place {
   readonly id: string
   readonly clientAddress: string
@@ -21,7 +21,7 @@ export interface NodeLayout extends Place {
   readonly logFile: string
   /** The arguments for `balsa` that start the node. */
   readonly args: readonly string[]
-  /** A shell command that starts the node by hand. */
+  /** A shell command for starting the node manually. */
   readonly restartCommand: string
 }
 
@@ -30,22 +30,22 @@ interface LayoutOptions extends Surroundings {
   readonly basePort: number
 }
 
-/** The settings that all nodes of a local cluster have in common. */
+/** The settings shared by all nodes of a local cluster. */
 interface Surroundings {
   /** An absolute path, so that `restartCommand` works from any directory. */
   readonly dir: string
   /** Undefined means the default name. */
   readonly clusterName?: string | undefined
-  /** The program that runs this CLI, and its first arguments. */
+  /** The executable and leading arguments that run this CLI. */
   readonly self: readonly string[]
   readonly env: Readonly<Record<string, string | undefined>>
-  /** The address at which node `from` reaches node `to`. Given if the nodes are connected through a relay. */
+  /** The address at which node `from` reaches node `to`. Set if the nodes are connected through a relay. */
   readonly route?: ((from: string, to: string) => string) | undefined
-  /** The flags with a node's certificates. Given if the cluster has TLS. */
+  /** A node's certificate flags. Set if the cluster uses TLS. */
   readonly tls?: ((id: string) => readonly string[]) | undefined
 }
 
-/** Settings that follow from a node's place in the local cluster. The environment cannot change them. */
+/** Settings that the local cluster determines for each node. The environment cannot override them. */
 const OWN: ReadonlySet<SettingKey> = new Set([
   'id',
   'data',
@@ -66,13 +66,13 @@ export const OWN_NAMES: readonly string[] = Object.freeze([
   ...[...OWN].flatMap((key) => variableNames(flagOf(key))),
 ])
 
-/** The node with a number, at the ports that follow from a client port. */
+/** The id and addresses of the node with this number and client port. */
 export function placeOf(number: number, port: number): Place {
   const [clientAddress, peerAddress] = [port, port + PEER_PORT_OFFSET].map((each) => `127.0.0.1:${each}`)
   return { id: `n${number}`, clientAddress: clientAddress!, peerAddress: peerAddress! }
 }
 
-/** The nodes n1, n2, … at ports in a row. */
+/** The nodes n1, n2, … on consecutive ports. */
 export function placesFrom(basePort: number, nodes: number): Place[] {
   return Array.from({ length: nodes }, (_, index) => placeOf(index + 1, basePort + index))
 }
@@ -83,7 +83,7 @@ export function layoutCluster({ nodes, basePort, ...surroundings }: LayoutOption
   return layoutNodes(places, places, surroundings)
 }
 
-/** Plans nodes. Those that are no founders join the others. */
+/** Plans the given nodes. Those that are not founders join the others. */
 export function layoutNodes(
   places: readonly Place[],
   founders: readonly Pick<Place, 'id' | 'peerAddress'>[],
@@ -113,7 +113,10 @@ export function layoutNodes(
   })
 }
 
-/** The other settings in the environment, as flags. So a node that is restarted from another terminal keeps them. */
+/**
+ * Converts the remaining settings in the environment to flags, so that a node restarted from another terminal keeps
+ * them.
+ */
 function flagsOf(env: Readonly<Record<string, string | undefined>>): string[] {
   return SETTING_KEYS.filter((key) => !OWN.has(key)).flatMap((key) => {
     const flag = flagOf(key)

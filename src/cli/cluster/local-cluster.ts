@@ -18,12 +18,12 @@ import { endProcess, Supervisor, type NodeDeath } from './supervisor.ts'
 
 /** Nodes that have not stopped after this time are killed. */
 const GRACE_MS = 8000
-/** The cluster is asked for its leader this often: START_POLL_MS until it is ready, POLL_MS afterwards. */
+/** Intervals for polling the cluster for its leader: START_POLL_MS until it is ready, then POLL_MS. */
 const START_POLL_MS = 100
 const POLL_MS = 500
 /** If there is no leader after this time, the user is pointed to the logs. */
 const PATIENCE_MS = 20_000
-/** Time limit for the status request before the cluster stops or a node is restarted. */
+/** Timeout for the status request made before stopping the cluster or restarting a node. */
 const LAST_LOOK_MS = 1000
 
 interface LocalClusterOptions {
@@ -36,7 +36,7 @@ interface LocalClusterOptions {
   readonly self: readonly [string, ...string[]]
   readonly env: Readonly<Record<string, string | undefined>>
   readonly say: (text: string) => void
-  /** Example commands to type in another terminal. */
+  /** Example commands to run in another terminal. */
   readonly usage: readonly string[]
   readonly consoleUrl: string
   readonly connect: () => Promise<CliClient>
@@ -44,25 +44,27 @@ interface LocalClusterOptions {
   readonly relay?: Relay | undefined
 }
 
-/** Runs a cluster of processes on this machine and tells the user what happens to it. */
+/** Runs a cluster of processes on this machine and reports what happens to it. */
 export class LocalCluster {
   readonly #options: LocalClusterOptions
-  /** The nodes that belong to the cluster now. */
+  /** The nodes currently in the cluster. */
   #layout: readonly NodeLayout[]
   readonly #supervisor: Supervisor
   /** The last known process id of each node, dead or alive. */
   readonly #pids = new Map<string, number>()
   /** Nodes that died and have not come back. */
   readonly #dead = new Map<string, NodeDeath>()
-  /** Nodes that somebody restarted by hand after they died. No event reports when these end. */
+  /**
+   * Nodes that were restarted manually after they died. They are not child processes, so no event reports their exit.
+   */
   readonly #byHand = new Set<string>()
-  /** The last start progress shown for each node. */
+  /** The last startup progress shown for each node. */
   readonly #progress = new Map<string, string>()
   readonly #ended = new AbortController()
   #client: CliClient | undefined
-  /** The address at which this process takes commands. Written into the file. */
+  /** The addresses at which this process accepts commands. Written to the cluster file. */
   #commandAddresses: { readonly control?: string | undefined; readonly manager?: string } = {}
-  /** Nodes are added, removed, stopped and started one after the other. */
+  /** Serializes adding, removing, stopping and starting nodes. */
   #changing: Promise<unknown> = Promise.resolve()
   #leader: string | undefined
   #ready = false
@@ -82,8 +84,8 @@ export class LocalCluster {
   }
 
   /**
-   * Starts the nodes, watches them until the stop signal and then stops them.
-   * @returns 0, or the exit code of a failed node if no majority of the nodes ever came up
+   * Starts the nodes, monitors them until the stop signal, and then stops them.
+   * @returns 0, or the exit code of a failed node if a majority never came up
    */
   async run(stop: StopSignal): Promise<number> {
     const { say, connect, relay } = this.#options
@@ -117,8 +119,8 @@ export class LocalCluster {
   }
 
   /**
-   * Restarts a dead node as a child of this process. Fault injection asks for this. Does nothing if somebody has
-   * restarted the node by hand.
+   * Restarts a dead node as a child of this process, on behalf of fault injection or the console. Does nothing if the
+   * node was already restarted manually.
    */
   async restart(id: string): Promise<void> {
     await this.#seeOthers(LAST_LOOK_MS)
@@ -133,7 +135,7 @@ export class LocalCluster {
     this.#options.say(`Restarted ${id} on request (pid ${pid}).`)
   }
 
-  /** Starts or ends a node for the console. Does nothing if the node runs already, or has ended already. */
+  /** Starts or stops a node on behalf of the console. Does nothing if the node is already in that state. */
   control(id: string, action: NodeAction): Promise<void> {
     return this.#next(async () => {
       const node = this.#layout.find((each) => each.id === id)
@@ -151,7 +153,10 @@ export class LocalCluster {
     })
   }
 
-  /** Starts one more node, which joins the cluster. @param login see `Managed` */
+  /**
+   * Starts a new node, which joins the cluster.
+   * @param login see `ManagedCluster`
+   */
   add(login: Readonly<Record<string, string>>): Promise<NodeLayout> {
     return this.#next(async () => {
       const { relay, dir, layOut, say } = this.#options
@@ -169,8 +174,8 @@ export class LocalCluster {
   }
 
   /**
-   * Ends a node that is no member any more, and puts its data and its log out of the way.
-   * @returns the directory where they are now
+   * Stops a node that is no longer a member, and moves its data and log aside.
+   * @returns the directory that they were moved to
    */
   remove(id: string): Promise<string> {
     return this.#next(async () => {
@@ -183,7 +188,7 @@ export class LocalCluster {
       this.#layout = this.#layout.filter((each) => each !== node)
       for (const known of [this.#dead, this.#byHand, this.#pids]) known.delete(id)
       if (this.#leader === id) this.#leader = undefined
-      // First the file: a node without data must not be started as a member.
+      // Update the file first: a node without data must not be started as a member.
       this.#writeFile()
       const kept = putAway(dir, node)
       say(`${id} was removed from the cluster and stopped. Its data is kept in ${kept}`)
@@ -200,7 +205,7 @@ export class LocalCluster {
     return done
   }
 
-  /** Asks the cluster for its leader, as long as it is unknown or not all nodes are children of this process. */
+  /** Polls the cluster's status while the leader is unknown or any node is not a child of this process. */
   async #watch(): Promise<void> {
     const { signal } = this.#ended
     const started = performance.now()
@@ -225,7 +230,7 @@ export class LocalCluster {
     return this.#client?.status({ timeoutMs }).catch(() => undefined) ?? Promise.resolve(undefined)
   }
 
-  /** Finds out which nodes were started by hand and are running now. */
+  /** Updates which manually started nodes are running. */
   async #seeOthers(timeoutMs: number): Promise<void> {
     if (this.#dead.size === 0 && this.#byHand.size === 0) return
     this.#seeEnds()
@@ -233,7 +238,7 @@ export class LocalCluster {
     if (status) this.#seeStarts(status)
   }
 
-  /** Finds the nodes that were started by hand and have ended. Only children report their end. */
+  /** Detects manually started nodes that have exited. Only child processes emit an exit event. */
   #seeEnds(): void {
     for (const node of this.#layout) {
       if (!this.#byHand.has(node.id) || lives(this.#pids.get(node.id)!)) continue
@@ -242,12 +247,12 @@ export class LocalCluster {
     }
   }
 
-  /** Finds dead nodes that were restarted by hand. Their process ids come from the nodes' own answers. */
+  /** Detects dead nodes that were restarted manually. Their process ids come from their own status responses. */
   #seeStarts({ nodes }: ClusterStatus): void {
     for (const node of this.#layout) {
       if (this.#supervisor.pid(node.id) !== undefined) continue
       const pid = nodes.map((answer) => processOf(node, answer)).find((found) => found !== undefined)
-      // The answer may be older than the node's death. Only a new process id means that the node is back.
+      // The response may predate the node's death. Only a new process id means that the node is back.
       if (pid === undefined || pid === this.#pids.get(node.id)) continue
       this.#dead.delete(node.id)
       this.#byHand.add(node.id)
@@ -257,7 +262,7 @@ export class LocalCluster {
     }
   }
 
-  /** Shows how far each node's start has come. A node that has much data to read logs this. */
+  /** Shows each node's startup progress, which a node logs if it has a lot of data to read. */
   #tellProgress(): void {
     for (const { id, logFile } of this.#layout) {
       const pid = this.#supervisor.pid(id)
@@ -284,7 +289,7 @@ export class LocalCluster {
     say(`\nIn another terminal:\n${usage.join('\n')}\n\nPress Ctrl-C to stop all nodes.`)
   }
 
-  /** @param log a sentence that names the node's log file; empty if the file is not known */
+  /** @param log a sentence that names the node's log file, or empty if the file is unknown */
   #died(death: NodeDeath, log = `Log: ${death.node.logFile}. `): void {
     const { node, how, reason, exitCode } = death
     const { say } = this.#options
@@ -325,10 +330,10 @@ export class LocalCluster {
   }
 }
 
-/** The directory for the data of removed nodes, in that of the cluster. No node is started from there. */
+/** The subdirectory for the data of removed nodes. No node is ever started from there. */
 const REMOVED = 'removed'
 
-/** The next free id, and free ports above those of the other nodes. */
+/** Picks the next free id, and free ports above those of the other nodes. */
 async function freePlace(dir: string, others: readonly Place[]): Promise<Place> {
   let number = 1 + Math.max(...others.map(({ id }) => Number(id.slice(1)) || 0))
   while (existsSync(join(dir, `n${number}`))) number++
@@ -342,7 +347,7 @@ async function freePlace(dir: string, others: readonly Place[]): Promise<Place> 
   throw new UsageError('no free ports for another node')
 }
 
-/** Moves the data and the log of a removed node out of the way. Returns the directory where they are now. */
+/** Moves the data and log of a removed node aside. Returns the directory that they were moved to. */
 function putAway(dir: string, { id, dataDir, logFile }: NodeLayout): string {
   let kept = join(dir, REMOVED, id)
   for (let again = 2; existsSync(kept); again++) kept = join(dir, REMOVED, `${id}-${again}`)

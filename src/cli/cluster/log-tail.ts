@@ -1,18 +1,18 @@
 import { closeSync, fstatSync, openSync, readSync, statSync } from 'node:fs'
 
 const TAIL_BYTES = 64 * 1024
-/** The lowest pino level that is an error. */
+/** The lowest pino level that counts as an error. */
 const ERROR_LEVEL = 50
 
-/** The current size of a log file in bytes, 0 if there is none. A node started now writes from there on. */
+/** The current size of a log file in bytes, or 0 if it does not exist. A node started now writes from this offset. */
 export function logSize(path: string): number {
   return statSync(path, { throwIfNoEntry: false })?.size ?? 0
 }
 
 /**
- * Finds the reason for a node's end in its log: the last error among the JSON lines. If there is none, the last lines
- * that are not JSON, such as an exception printed by Node.
- * @param from the offset in the file at which this run of the node begins
+ * Finds the reason for a node's exit in its log: the last error among the JSON lines or, failing that, the last
+ * non-JSON lines, such as an exception printed by Node.
+ * @param from the file offset at which this run of the node starts
  */
 export function lastError(path: string, from: number): string | undefined {
   const lines = readTail(path, from)
@@ -26,8 +26,8 @@ export function lastError(path: string, from: number): string | undefined {
 }
 
 /**
- * Reads from the last line of a node's log how far its start has come. Undefined if that line is about something else
- * or from another process.
+ * Reads a node's startup progress from the last line of its log. Returns undefined if that line is about something
+ * else or is from another process.
  */
 export function startProgress(path: string, pid: number): string | undefined {
   const record = lastRecord(path)
@@ -35,13 +35,16 @@ export function startProgress(path: string, pid: number): string | undefined {
   return `${record.starting}, ${String(record.percent)}%`
 }
 
-/** The last reason in the log of a node that waits to become a member; undefined if its last line gives none. */
+/** The reason why a joining node is still waiting, from the last line of its log. Undefined if that line has none. */
 export function waitingReason(path: string): string | undefined {
   const { reason } = lastRecord(path)
   return typeof reason === 'string' ? reason : undefined
 }
 
-/** The last line of a log, apart from those of `--slow-ms`. Empty if that is no JSON: half a line, or an exception printed by Node. */
+/**
+ * The last line of a log, ignoring `--slow-ms` lines. Empty if it is not JSON, such as a partial line or an exception
+ * printed by Node.
+ */
 function lastRecord(path: string): Readonly<Record<string, unknown>> {
   try {
     const line =

@@ -1,12 +1,12 @@
 import { createServer } from 'node:net'
 import { parseAddress } from '../../config/address.ts'
 
-/** A node's peer port is its client port plus this. */
+/** The offset from a node's client port to its peer port. */
 export const PEER_PORT_OFFSET = 1000
 
 const HOST = '127.0.0.1'
 
-/** True if a server can listen on this port of 127.0.0.1 now. */
+/** True if a server can currently listen on this port of 127.0.0.1. */
 function isFree(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const server = createServer()
@@ -21,7 +21,7 @@ export function portsOf(basePort: number, nodes: number): number[] {
   return [...client, ...client.map((port) => port + PEER_PORT_OFFSET)]
 }
 
-/** The ports of these nodes, of each first the one for clients. */
+/** The ports of these nodes: for each one, the client port and then the peer port. */
 export function portsAt(
   nodes: readonly { readonly clientAddress: string; readonly peerAddress: string }[],
 ): number[] {
@@ -37,8 +37,8 @@ export async function takenPorts(ports: readonly number[]): Promise<number[]> {
 }
 
 /**
- * Returns the first base port for which all ports of the cluster are free, or undefined if there is none.
- * @param candidates base ports to try, in this order
+ * Returns the first base port for which all of the cluster's ports are free, or undefined if there is none.
+ * @param candidates base ports to try, in order
  */
 export async function findFreeBase(candidates: Iterable<number>, nodes: number): Promise<number | undefined> {
   for (const base of candidates) {
@@ -47,12 +47,12 @@ export async function findFreeBase(candidates: Iterable<number>, nodes: number):
   return undefined
 }
 
-/** Base ports above one that is in use, in steps of 100, which are easy to remember. */
+/** Base ports above the given one, in steps of 100 so that they are easy to remember. */
 export function* portsAbove(basePort: number): Generator<number> {
   for (let base = basePort + 100; base <= basePort + 2000 && base < 60_000; base += 100) yield base
 }
 
-/** Random base ports, all below the range that systems use for outgoing connections. */
+/** Random base ports, all below the ephemeral port range. */
 export function* randomPorts(): Generator<number> {
   for (let tries = 0; tries < 100; tries++) yield 10_000 + Math.floor(Math.random() * 20_000)
 }

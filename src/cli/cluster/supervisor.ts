@@ -6,10 +6,10 @@ import { lives } from '../../tools/chaos/local/processes.ts'
 import type { NodeLayout } from './layout.ts'
 import { lastError, logSize } from './log-tail.ts'
 
-/** An unexpected end of a node. */
+/** An unexpected node exit. */
 export interface NodeDeath {
   readonly node: NodeLayout
-  /** Such as `exited with code 4` or `was killed by SIGKILL`. */
+  /** For example, `exited with code 4` or `was killed by SIGKILL`. */
   readonly how: string
   readonly exitCode: number | null
   /** The reason found in the node's log, if any. */
@@ -18,7 +18,7 @@ export interface NodeDeath {
 
 interface SupervisorOptions {
   readonly nodes: readonly NodeLayout[]
-  /** The program that runs this command line, and its first arguments. */
+  /** The executable and leading arguments that run this CLI. */
   readonly self: readonly [string, ...string[]]
   readonly env: Readonly<Record<string, string | undefined>>
   /** Nodes that have not stopped after this time, in milliseconds, are killed. */
@@ -27,17 +27,17 @@ interface SupervisorOptions {
 }
 
 /**
- * Starts the nodes of a local cluster as one process each, reports those that die, and stops them all. It restarts a
- * node only when asked.
+ * Starts each node of a local cluster as a child process, reports those that die, and stops them all. It restarts a
+ * node only on request.
  *
- * Each node ends when its parent ends (`--with-parent`). It notices this by the channel between the two, which closes
- * even after kill -9. Each node has a process group of its own, so ctrl-C in the terminal reaches only the supervisor,
- * which then stops the nodes in order.
+ * Each node exits when its parent does (`--with-parent`). It detects this through the IPC channel, which closes even
+ * after kill -9. Each node has its own process group, so Ctrl-C in the terminal reaches only the supervisor, which
+ * then stops the nodes gracefully.
  */
 export class Supervisor {
   readonly #options: SupervisorOptions
   readonly #children = new Map<string, { child: ChildProcess; ended: Promise<void> }>()
-  /** Nodes that are being stopped on request. Their end is no news. */
+  /** Nodes that are being stopped on request. Their exit is not reported. */
   readonly #leaving = new Set<string>()
   #stopping = false
   #shared: Readonly<Record<string, string>> = {}
@@ -48,14 +48,17 @@ export class Supervisor {
 
   /**
    * Starts all nodes. A node that cannot be started is reported as dead.
-   * @param shared more variables for these nodes and all later ones
+   * @param sharedEnv extra environment variables for these nodes and all later ones
    */
   start(shared: Readonly<Record<string, string>> = {}): void {
     this.#shared = shared
     for (const node of this.#options.nodes) this.#spawn(node)
   }
 
-  /** Starts a dead or new node. Does nothing if the node is alive. @param own variables of its environment only */
+  /**
+   * Starts a dead or new node. Does nothing if the node is alive.
+   * @param nodeEnv extra environment variables for this node only
+   */
   run(node: NodeLayout, own: Readonly<Record<string, string>> = {}): void {
     if (!this.#stopping && !this.#children.has(node.id)) this.#spawn(node, own)
   }
@@ -70,13 +73,13 @@ export class Supervisor {
     return this.#children.size
   }
 
-  /** Asks all nodes to stop and waits for them. After the grace period it kills those that are left. */
+  /** Signals all nodes to stop and waits for them. Kills any that remain after the grace period. */
   async stop(): Promise<void> {
     this.#stopping = true
     await Promise.all([...this.#children.keys()].map((id) => this.end(id)))
   }
 
-  /** Does the same with one node. Its end is not reported as a death. */
+  /** Stops one node in the same way. Its exit is not reported as a death. */
   async end(id: string, signal: NodeJS.Signals = 'SIGTERM'): Promise<void> {
     const running = this.#children.get(id)
     if (running === undefined) return
@@ -88,7 +91,7 @@ export class Supervisor {
     this.#leaving.delete(id)
   }
 
-  /** Kills all nodes at once. No acknowledged write is lost. */
+  /** Kills all nodes immediately. No acknowledged write is lost. */
   killAll(): void {
     this.#stopping = true
     for (const { child } of this.#children.values()) child.kill('SIGKILL')
@@ -126,10 +129,10 @@ export class Supervisor {
   }
 }
 
-/** The interval at which a process is looked for, in milliseconds. */
+/** Interval for checking whether a process is still alive, in milliseconds. */
 const POLL_MS = 20
 
-/** Ends a process that is no child of this one. Kills it after the grace period. */
+/** Terminates a process that is not a child of this one. Kills it after the grace period. */
 export async function endProcess(
   pid: number,
   graceMs: number,
@@ -140,7 +143,7 @@ export async function endProcess(
     try {
       process.kill(pid, performance.now() > until ? 'SIGKILL' : signal)
     } catch {
-      return // It has just ended.
+      return // It has just exited.
     }
     await sleep(POLL_MS)
   }

@@ -38,14 +38,14 @@ interface LogFlags {
 
 const FROM_ADVICE = 'To read an archive without a running cluster, pass --from LOCATION'
 
-/** The longest wait for the newest changes to reach the archive, and the time between two looks, in milliseconds. */
+/** Maximum wait for the latest changes to reach the archive, and the polling interval, in milliseconds. */
 const CATCH_UP_MS = 10_000
 const LOOK_MS = 200
 
-/** A separate function, because the compiler does not rewrite the extension of an import in a block with `using`. */
+/** A separate function, because tsc does not rewrite the extension of a dynamic import in a block with `using`. */
 const loadRebuilding = () => import('../../archive/reader/rebuilding.ts')
 
-/** `balsa archive log`, `get` and `verify`. They read the archive themselves, and ask a cluster only where it is. */
+/** `balsa archive log`, `get` and `verify`. They read the archive directly, and use the cluster only to locate it. */
 export function addArchiveReading(group: Command, invocation: Invocation): void {
   const add = (name: string, description: string): Command =>
     group
@@ -106,7 +106,10 @@ async function withArchive(
   )
 }
 
-/** Asks the cluster for its folder. Waits for the changes made so far, because the mistake may be only a second old. */
+/**
+ * Gets the archive's location from the cluster. Waits for the archive to catch up, because the change that the user
+ * wants to undo may be only a second old.
+ */
 async function askForPlace({ client, options, invocation }: Call): Promise<string> {
   const { stderr } = invocation.context
   const timeoutMs = options.isTimeoutGiven ? options.timeoutMs : undefined
@@ -163,7 +166,7 @@ async function log(
           type,
           display(key, 'utf8'),
         ]
-        // Escaped in a pipe, too: a key with a line break could blame somebody else.
+        // Escape even when piped: a key that contains a newline could forge a line that blames another user.
         return fields.map((field) => escapeField(field, { isTTY: true })).join('\t')
       })
     if (lines.length > 0) await print(stdout, `${lines.join('\n')}\n`)

@@ -9,10 +9,13 @@ import { durationOption } from '../option-values.ts'
 import { type Call, printResult, withClient } from '../with-client.ts'
 import { addArchiveReading } from './archive-reading.ts'
 
-/** The default time-out, in milliseconds: longer than the leader waits for a silent target, so that its error arrives. */
+/**
+ * Default timeout in milliseconds. Longer than the leader's own timeout for an unresponsive target, so that the
+ * leader's error reaches the user.
+ */
 const SET_MS = 20_000
 
-/** `balsa archive`: controls and reads the continuous copy of the cluster. */
+/** `balsa archive`: manages and reads the cluster's continuous backup. */
 export function addArchive(program: Command, invocation: Invocation): void {
   const group = program
     .command('archive')

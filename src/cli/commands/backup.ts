@@ -29,7 +29,7 @@ interface BackupFlags extends IncompleteFlag {
   readonly disableAuth?: boolean
 }
 
-/** `balsa backup FILE` copies a running cluster consistently. `balsa backup verify FILE` checks such a copy. */
+/** `balsa backup FILE` writes a consistent backup of a running cluster. `balsa backup verify FILE` checks one. */
 export function addBackup(program: Command, invocation: Invocation): void {
   const command = program
     .command('backup')
@@ -127,7 +127,7 @@ async function copy(
   }
 }
 
-/** Copies the data directory of a stopped node. */
+/** Backs up the data directory of a stopped node. */
 async function copyStopped(
   data: string,
   take: (stream: BackupStream) => Promise<BackupSummary>,

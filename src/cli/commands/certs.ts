@@ -13,10 +13,10 @@ import { checked, parseCount, parseDirectory } from '../option-values.ts'
 
 const DIR = ['--dir <dir>', 'directory for the CA and the certificates', parseDirectory, 'certs'] as const
 
-/** The default certificates of `certs init`: enough for a cluster on one machine. */
+/** The certificates that `certs init` creates by default: enough for a cluster on one machine. */
 const USUAL: readonly Subject[] = [...['n1', 'n2', 'n3'].map(parseNode), parseClient('root')]
 
-/** The width of the column with the names of files. */
+/** Width of the file name column. */
 const WIDTH = 26
 
 interface Flags {
@@ -24,7 +24,7 @@ interface Flags {
   readonly days: number
 }
 
-/** `balsa certs`: an authority of one's own, and certificates for nodes and clients. */
+/** `balsa certs`: manages a private CA, and certificates for nodes and clients. */
 export function addCerts(program: Command, invocation: Invocation): void {
   const certs = program
     .command('certs')
@@ -136,7 +136,7 @@ Each node needs only ca.crt, ca.crl and its own two files. Each client needs onl
 ${usage(directory, made)}`
 }
 
-/** Says what is left to do after a certificate was revoked. */
+/** The next steps after a certificate is revoked. */
 function farewell(
   { path, authority }: CertificateDirectory,
   { kind, name, hosts }: CertificateFiles,
@@ -148,7 +148,7 @@ To create a new key and certificate: balsa certs new-${kind} ${quote(subject)} -
 `
 }
 
-/** One line for each certificate. */
+/** Formats one line per certificate. */
 function listed(made: readonly CertificateFiles[]): string {
   return made
     .map(({ kind, name, hosts, certificate, until }) => {
@@ -159,7 +159,7 @@ function listed(made: readonly CertificateFiles[]): string {
     .join('')
 }
 
-/** Commands that use the certificates. */
+/** Example commands that use the certificates. */
 function usage({ authority }: CertificateDirectory, made: readonly CertificateFiles[]): string {
   const [ca, list] = [quote(authority.certificate), quote(authority.list)]
   const flags = ({ certificate, key }: CertificateFiles, prefix: string): string =>
@@ -180,7 +180,7 @@ function usage({ authority }: CertificateDirectory, made: readonly CertificateFi
   return `For example:\n${lines.map((line) => `  ${line}\n`).join('')}`.replaceAll(/\n(?= {4})/g, ' \\\n')
 }
 
-/** Collects the values of an option that can be given several times. */
+/** Collects the values of a repeatable option. */
 function each(parse: (text: string) => Subject): (text: string, before?: Subject[]) => Subject[] {
   return (text, before = []) => [...before, checked(() => parse(text))]
 }

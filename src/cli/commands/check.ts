@@ -32,7 +32,10 @@ Each event is a JSON object for an operation's start (invoke) or outcome (ok, fa
   {"process":"a","type":"ok"}
 The HistoryRecorder class in balsa/check writes this format.`
 
-/** `balsa check FILE`: checks whether a recorded history is linearizable. Exits with 1 if it is not, or undecided. */
+/**
+ * `balsa check FILE`: checks whether a recorded history is linearizable. Exits with 1 if it is not, or if the check
+ * is undecided.
+ */
 export function addCheck(program: Command, invocation: Invocation): void {
   const command = program
     .command('check')
@@ -71,7 +74,7 @@ function chooseModel(events: readonly HistoryEvent[], wanted: ModelName | undefi
   return name
 }
 
-/** Turns errors about the file or its content into a UsageError, because the caller can correct them. */
+/** Converts errors about the file or its contents to a UsageError, because the user can fix them. */
 async function usable<T>(file: string, work: () => Promise<T>): Promise<T> {
   try {
     return await work()
@@ -95,7 +98,7 @@ function asJson({ verdict, violations, undecided, operations, keys, steps, model
   return { verdict, model: model.name, operations, keys, steps, undecided, violations: shown }
 }
 
-/** The index of an operation in a window. The context comes after the window's own operations. */
+/** The index of an operation in a window. Context operations are numbered after the window's own. */
 function placeIn(window: Window, operation: Window['blocked']): number {
   return [...window.operations, ...window.context].indexOf(operation)
 }

@@ -7,12 +7,11 @@ import { startCluster, type StartOptions } from '../cluster/start.ts'
 
 const DIR = ['--dir <dir>', 'directory for node data and logs', parseDirectory, '.balsa'] as const
 
-/** The highest port number there is. */
 const HIGHEST_PORT = 65_535
 
 /**
- * `balsa cluster start`: runs a cluster of processes on this machine, for trying Balsa out and for development.
- * `balsa cluster add` and `remove` let it grow and shrink meanwhile.
+ * `balsa cluster start`: runs a cluster of processes on this machine, for evaluation and development. `balsa cluster
+ * add` and `remove` resize it while it runs.
  */
 export function addCluster(program: Command, invocation: Invocation): void {
   const cluster = program

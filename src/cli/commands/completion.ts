@@ -14,7 +14,10 @@ To enable completion, add one line to your shell's startup file:
   ~/.zshrc, after compinit     eval "$(balsa completion zsh)"
   ~/.config/fish/config.fish   balsa completion fish | source`
 
-/** `balsa completion SHELL`: prints a script that completes these commands. With `--line`, answers that script. */
+/**
+ * `balsa completion SHELL`: prints a completion script for these commands. The script calls back with `--line` to get
+ * the candidates.
+ */
 export function completionOf(commands: Commands): AddCommand {
   return (program, { context }) => {
     program
@@ -48,9 +51,9 @@ async function answer(
   return ['words', ...lines, ''].join('\n')
 }
 
-/** Bash quotes nothing, and has its own idea of where a word begins. So it is told what to append. */
+/** Bash does not quote completions and has its own rules for word boundaries, so it gets only the text to append. */
 function forBash(line: TypedLine, word: string): string | undefined {
   const rest = restOfWord(line, word)
-  // It closes an open quote, unless the last character looks as if it had done so.
+  // Bash closes an open quote itself, unless the last character already looks like the closing quote.
   return line.openQuote !== undefined && rest?.endsWith(line.openQuote) ? rest + line.openQuote : rest
 }

@@ -19,18 +19,18 @@ interface CopyFlags extends NotationFlags {
   readonly overwrite?: boolean
 }
 
-/** The words of a command. */
+/** The verb forms that a command uses in its output. */
 interface Words {
   readonly doing: 'copying' | 'moving'
   readonly done: 'copied' | 'moved'
 }
 
-/** All parts so far. */
+/** Totals across all batches so far. */
 interface Tally {
   keys: number
   bytes: number
   parts: number
-  /** Of the last part. */
+  /** The revision of the last batch. */
   revision: number
 }
 
@@ -43,7 +43,7 @@ If a destination key exists with a different value, nothing is written unless yo
 Up to 2,500 keys or about 2 MB are written atomically. Larger ranges are written in atomic batches.
 After Ctrl-C or an error, run the command again to finish.`
 
-/** `balsa copy FROM TO`: writes all keys with a prefix again, under names with another prefix. */
+/** `balsa copy FROM TO`: copies all keys under one prefix to another prefix. */
 export function addCopy(program: Command, invocation: Invocation): void {
   const command = program
     .command('copy')
@@ -52,7 +52,7 @@ export function addCopy(program: Command, invocation: Invocation): void {
   addRelocation(command, invocation, { doing: 'copying', done: 'copied' })
 }
 
-/** `balsa move FROM TO`: gives all keys with a prefix names with another prefix. */
+/** `balsa move FROM TO`: moves all keys under one prefix to another prefix. */
 export function addMove(program: Command, invocation: Invocation): void {
   const command = program
     .command('move')
@@ -82,7 +82,7 @@ function addRelocation(command: Command, invocation: Invocation, words: Words): 
             overwrite: flags.overwrite ?? false,
             stop,
             timeoutMs: call.options.timeoutMs,
-            // A stale read would not see what made a transaction fail.
+            // A stale read might miss the write that made a transaction fail.
             calls: { ...callOptions(call.options), consistency: 'linearizable' },
           })
           await relocate(relocation, call, words, written)
@@ -97,7 +97,7 @@ function addRelocation(command: Command, invocation: Invocation, words: Words): 
   })
 }
 
-/** Checks everything, then writes it. `written` is up to date also if this fails. */
+/** Checks all keys, then writes them. `written` is accurate even if this throws. */
 async function relocate(relocation: Relocation, call: Call, { doing }: Words, written: Tally): Promise<void> {
   const { stderr } = call.invocation.context
   const found: Tally = { ...NOTHING }
@@ -151,62 +151,64 @@ function keysOf(count: number): string {
   return `${count.toLocaleString('en')} ${count === 1 ? 'key' : 'keys'}`
 }
 
-/** The most keys of a part. Each takes four of the 10,000 conditions and operations that a request may have. */
+/**
+ * Maximum number of keys per batch. Each key uses four of the 10,000 conditions and operations allowed in a request.
+ */
 const MOST_KEYS = 2500
 
-/** The most bytes of a part. A request may have 4 MiB, unless the nodes are set to less. */
+/** Maximum batch size in bytes. The request limit is 4 MiB, unless the nodes are configured with a lower one. */
 const MOST_BYTES = 2 * 1024 * 1024
 
-/** The most bytes that an entry takes in a request beside its names and its value. */
+/** Upper bound on the bytes that an entry adds to a request, excluding its keys and value. */
 const ENTRY_OVERHEAD = 160
 
-/** Neighbouring entries that fit into one transaction, as they were at one revision. */
+/** Consecutive entries that fit in one transaction, as of one revision. */
 interface Part {
   readonly revision: number
   readonly entries: readonly Entry[]
-  /** Of all keys and values. */
+  /** Total size of the keys and values. */
   readonly bytes: number
-  /** The first key after it that begins with FROM, too; undefined if there is none. */
+  /** The next key under the source prefix, or undefined if there is none. */
   readonly next: Uint8Array | undefined
 }
 
-/** An entry with its new name. */
+/** An entry and its destination key. */
 interface Renamed {
   readonly entry: Entry
   readonly name: Uint8Array
-  /** The last change of the key that has this name and this value already; 0 if there is none. */
+  /** The destination key's modRevision if it already exists with the same value, otherwise 0. */
   readonly existsSince: number
 }
 
-/** A part that was checked or written. */
+/** A batch that has been checked or written. */
 interface PartDone {
   readonly keys: number
   readonly bytes: number
-  /** The revision that was read or, if it was written, the one of its transaction. */
+  /** The revision that was read or, for a written batch, the revision of its transaction. */
   readonly revision: number
 }
 
 interface RelocationOptions {
-  /** Delete each key in the transaction that writes it under its new name. */
+  /** Delete each source key in the transaction that writes its destination key. */
   readonly isMove: boolean
-  /** Replace keys that have the new names. */
+  /** Overwrite existing destination keys. */
   readonly overwrite: boolean
-  /** Stops the work between two parts. */
+  /** Aborts the operation between batches. */
   readonly stop: AbortSignal
-  /** The time limit for writing one part that others keep changing. */
+  /** How long to retry a batch that keeps conflicting with concurrent writes. */
   readonly timeoutMs: number
   readonly calls: ReadOptions
 }
 
 /**
- * Copies or moves all keys with a prefix, part by part. Each part is one transaction. Its conditions say that none of
- * its keys has changed since it was read, so no write of others is lost, and a stop leaves only whole parts.
+ * Copies or moves all keys under a prefix in batches. Each batch is one transaction, conditional on its keys being
+ * unchanged since they were read. No concurrent write is lost, and an interruption never leaves a partial batch.
  */
 class Relocation {
   readonly #client: CliClient
   readonly #renaming: Renaming
   readonly #options: RelocationOptions
-  /** Greater than all keys that begin with FROM; undefined if no key can be. */
+  /** The exclusive upper bound of the source prefix, or undefined if it is unbounded. */
   readonly #end: Uint8Array | undefined
 
   constructor(client: CliClient, renaming: Renaming, options: RelocationOptions) {
@@ -217,8 +219,8 @@ class Relocation {
   }
 
   /**
-   * Reads everything as it is at one revision, and writes nothing. Yields each part.
-   * @throws AlreadyExistsError or UsageError if a key cannot get its new name
+   * Reads all keys at one revision without writing anything. Yields each batch.
+   * @throws AlreadyExistsError or UsageError if a destination key cannot be written
    */
   async *check(): AsyncGenerator<PartDone> {
     let revision: number | undefined
@@ -233,11 +235,11 @@ class Relocation {
   }
 
   /**
-   * Writes everything that was checked under its new name, and yields each part. A copy has the old values. A move
-   * takes the present ones, and leaves keys that others have created since.
+   * Writes the checked keys to their destinations and yields each batch. A copy uses the values from the checked
+   * revision. A move uses the current values, and skips keys created since the check.
    *
-   * @param checked the revision that was checked
-   * @param atOnce everything fitted into one part, which must stay whole
+   * @param checkedRevision the revision that was checked
+   * @param isAtomic all keys fit in one batch, which must not be split
    */
   async *write(checked: number, atOnce: boolean): AsyncGenerator<PartDone> {
     const { isMove, timeoutMs } = this.#options
@@ -250,7 +252,7 @@ class Relocation {
         const revision = await this.#writePart(part)
         if (revision === undefined) {
           if (performance.now() > deadline) throw this.#tooBusy(part)
-          // Less is changed between reading and writing if there is less to read and write.
+          // A smaller batch is less likely to change between the read and the write.
           if (!atOnce) mostKeys = Math.ceil(part.entries.length / 2)
           continue
         }
@@ -263,10 +265,10 @@ class Relocation {
   }
 
   /**
-   * Reads as much from `start` on as fits into one transaction.
+   * Reads as many entries from `start` as fit in one transaction.
    *
-   * @param revision the one to read; undefined: the latest
-   * @param createdUntil leaves out keys that were created after this revision
+   * @param revision the revision to read, or undefined for the latest
+   * @param maxCreateRevision skips keys created after this revision
    */
   async #read(
     start: Uint8Array,
@@ -286,7 +288,7 @@ class Relocation {
     let room = MOST_BYTES
     for await (const entry of scan) {
       const { key, value, createRevision } = entry
-      // The old and the new name stand in the request up to seven times.
+      // The source and destination keys appear in the request up to seven times.
       room -= value.length + 7 * (key.length + this.#renaming.to.length) + ENTRY_OVERHEAD
       if (keys === mostKeys || (room < 0 && keys > 0)) {
         next = key
@@ -300,8 +302,9 @@ class Relocation {
   }
 
   /**
-   * Finds the new names, and which of them exist already with the same value: a copy that was stopped can be repeated.
-   * @throws AlreadyExistsError if one has another value and must not be replaced
+   * Computes the destination keys and notes which already exist with the same value, so that an interrupted copy can
+   * be rerun.
+   * @throws AlreadyExistsError if one has a different value and `overwrite` is off
    */
   async #rename({ entries }: Part): Promise<Renamed[]> {
     const renaming = this.#renaming
@@ -309,7 +312,7 @@ class Relocation {
     const [first, last] = [renamed[0]?.name, renamed.at(-1)?.name]
     if (this.#options.overwrite || first === undefined || last === undefined) return renamed
     const byName = new Map(renamed.map((each) => [textOf(each.name), each]))
-    // The new names are in the same order as the old ones.
+    // The destination keys sort in the same order as the source keys.
     for (const range of [{ from: first, to: last }, { key: last }]) {
       for await (const { key, value, modRevision } of this.#client.scan(range, this.#options.calls)) {
         const own = byName.get(textOf(key))
@@ -321,7 +324,7 @@ class Relocation {
     return renamed
   }
 
-  /** Returns the revision of the transaction; undefined if something has changed since it was read. */
+  /** Returns the revision of the transaction, or undefined if a key has changed since it was read. */
   async #writePart(part: Part): Promise<number | undefined> {
     const { isMove, overwrite, calls } = this.#options
     const renamed = await this.#rename(part)
@@ -355,24 +358,24 @@ class Relocation {
   }
 }
 
-/** Equal for equal bytes. */
+/** A string for use as a Map key: equal bytes give equal strings. */
 function textOf(key: Uint8Array): string {
   return Buffer.from(key.buffer, key.byteOffset, key.length).toString('latin1')
 }
 
-/** Gives keys that begin with one prefix a name that begins with another. */
+/** Maps keys under one prefix to keys under another. */
 class Renaming {
   readonly from: Uint8Array
   readonly to: Uint8Array
-  /** Writes a key for a message. */
+  /** Formats a key for a message. */
   readonly show: (key: Uint8Array) => string
 
-  /** @throws UsageError if a new name would be renamed again, or if a prefix is empty */
+  /** @throws UsageError if a prefix is empty, or if the destination keys would be under the source prefix */
   constructor(from: Uint8Array, to: Uint8Array, show: (key: Uint8Array) => string) {
     this.from = from
     this.to = to
     this.show = show
-    // Such as `balsa move "$A" "$B"` in a script where one of them is not set.
+    // For example, `balsa move "$A" "$B"` in a script where one variable is unset.
     if (from.length === 0 || to.length === 0) throw new UsageError('FROM and TO must not be empty')
     if (Buffer.compare(from, to) === 0) throw new UsageError('FROM and TO are the same')
     if (startsWith(to, from))
@@ -382,8 +385,9 @@ class Renaming {
   }
 
   /**
-   * The new name of a key that begins with `from`.
-   * @throws UsageError if it is too long, or begins with `from` again: a second run would rename it once more
+   * Returns the destination key for a key that starts with `from`.
+   * @throws UsageError if the result is too long, or still starts with `from`, so that a second run would map it
+   *   again
    */
   newName(key: Uint8Array): Uint8Array {
     const name = Buffer.concat([this.to, key.subarray(this.from.length)])

@@ -7,8 +7,8 @@ import { addNotationOptions, decode, display, type NotationFlags, notationOf } f
 import { printMiss, printResult, suggestPrefix, withClient } from '../with-client.ts'
 
 /**
- * A range may have millions of keys, which takes longer than other calls. If no majority can be reached, it ends early
- * anyway.
+ * Deleting a range of millions of keys takes longer than other calls. The command still fails early if a majority is
+ * unreachable.
  */
 const RANGE_TIMEOUT_MS = 120_000
 
@@ -33,7 +33,7 @@ export function addDelete(program: Command, invocation: Invocation): void {
     const notation = notationOf(given)
     if ([word, given.prefix, given.all].filter((way) => way !== undefined).length !== 1)
       throw new UsageError('specify exactly one of a key, --prefix or --all')
-    // Such as `--prefix "$P"` in a script where P is not set.
+    // For example, `--prefix "$P"` in a script where P is unset.
     if (given.prefix === '')
       throw new UsageError('an empty prefix matches every key: use --all to delete them all')
     if (word === undefined) {

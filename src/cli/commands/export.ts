@@ -7,7 +7,7 @@ import { showProgress } from '../progress.ts'
 import { jsonEntry } from '../values.ts'
 import { withClient, type Call } from '../with-client.ts'
 
-/** `balsa export PREFIX FILE`: one JSON object a line, all entries as they were at one moment. */
+/** `balsa export PREFIX FILE`: writes a consistent snapshot of the entries as JSON lines. */
 export function addExport(program: Command, invocation: Invocation): void {
   const command = program
     .command('export')

@@ -7,7 +7,10 @@ import { escapeField } from '../escape.ts'
 import { ExitCode, UsageError } from '../failure.ts'
 import { type Call, printResult, withClient } from '../with-client.ts'
 
-/** The default time-out, in milliseconds: longer than the leader waits for a silent source, so that its error arrives. */
+/**
+ * Default timeout in milliseconds. Longer than the leader's own timeout for an unresponsive source, so that the
+ * leader's error reaches the user.
+ */
 const FOLLOW_MS = 20_000
 
 interface FollowOptions {

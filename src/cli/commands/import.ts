@@ -24,11 +24,11 @@ interface Tally {
   keys: number
   /** Counted only in a dry run. */
   changes: number
-  /** The items of the request that failed. */
+  /** The items in the request that failed. */
   failed?: readonly Item[]
 }
 
-/** `balsa import FILE`: writes the records or settings in a file, and overwrites existing keys. */
+/** `balsa import FILE`: imports the records or settings in a file, overwriting existing keys. */
 export function addImport(program: Command, invocation: Invocation): void {
   const command = program
     .command('import')
@@ -72,7 +72,8 @@ async function importFile(path: string, given: ImportOptions, call: Call, tally:
         tally.failed = batch
         throw error
       }
-      // A refused request changes nothing. Halving it finds the line at fault, or a size that the cluster accepts.
+      // A refused request changes nothing. Bisecting it finds either the offending line or a size that the cluster
+      // accepts.
       const half = Math.ceil(batch.length / 2)
       await send(batch.slice(0, half))
       return await send(batch.slice(half))
@@ -110,7 +111,7 @@ async function store(items: readonly Item[], { client, options }: Call): Promise
   }
 }
 
-/** Prints the items that differ from the store, and returns their number. */
+/** Prints the items that differ from the store, and returns how many there are. */
 async function preview(items: readonly Item[], { client, options, invocation }: Call): Promise<number> {
   const { stdout } = invocation.context
   const keys = items.map(({ key }) => key)

@@ -18,17 +18,20 @@ import { type Call, printMiss, printResult, withClient } from '../with-client.ts
 const ID_HELP =
   'lease id from `balsa lease ls` or `balsa get --long`; prefix an id from a lock key or etcdctl with 0x'
 
-/** `revoke` names this many keys. With `--json`, it lists all. */
+/** Maximum number of keys that `revoke` prints. With `--json`, it lists them all. */
 const MAX_NAMED_KEYS = 20
 
-/** An id from the command line, in decimal. */
+/** A lease id from the command line, converted to decimal. */
 interface LeaseId {
   readonly id: string
-  /** The other id that the same digits mean in hexadecimal, if any. */
+  /** The id that the same digits would mean in hexadecimal, if it differs. */
   readonly hexId: string | undefined
 }
 
-/** `balsa lease ls | show ID | revoke ID`: the leases of all clients. Exits with 1 if there is no such lease. */
+/**
+ * `balsa lease ls | show ID | revoke ID`: manages the leases of all clients. Exits with 1 if the lease does not
+ * exist.
+ */
 export function addLease(program: Command, invocation: Invocation): void {
   const lease = program.command('lease').description('list, inspect or revoke leases')
   lease
@@ -77,12 +80,12 @@ async function show(call: Call, given: LeaseId, notation: Notation): Promise<num
 
 async function revoke(call: Call, given: LeaseId): Promise<number> {
   const { id, hexId } = given
-  // The response to a revocation does not list the keys.
+  // The revoke response does not list the keys.
   const [keys, hexKeys] = await Promise.all([
     keysOf(call, id),
     hexId === undefined ? [] : keysOf(call, hexId),
   ])
-  // Leases granted before ids became sparse have small ids, so both readings can exist.
+  // Leases granted before ids became sparse have small ids, so both interpretations can name a lease.
   const lock = hexKeys?.map((key) => display(key, 'utf8')).find((key) => key.endsWith(`/${id}`))
   if (lock !== undefined) {
     throw new UsageError(
@@ -98,7 +101,7 @@ async function revoke(call: Call, given: LeaseId): Promise<number> {
   return ExitCode.Ok
 }
 
-/** Returns undefined if the keys cannot be listed: revoking needs only the permission to write them. */
+/** Returns undefined if the keys cannot be listed: revoking requires only write permission on them. */
 async function keysOf({ client, options }: Call, id: string): Promise<readonly Uint8Array[] | undefined> {
   try {
     const { timeoutMs, signal } = options

@@ -15,7 +15,7 @@ import {
 } from '../values.ts'
 import { printResult, withClient } from '../with-client.ts'
 
-/** `balsa ls [P]`: lists what is directly below a prefix, as a folder is listed. */
+/** `balsa ls [P]`: lists the immediate children of a prefix, like a directory listing. */
 export function addList(program: Command, invocation: Invocation): void {
   const command = program
     .command('ls')
@@ -41,7 +41,7 @@ export function addList(program: Command, invocation: Invocation): void {
   })
 }
 
-/** `balsa count [P]`: prints how many keys have a prefix. */
+/** `balsa count [P]`: prints the number of keys with a prefix. */
 export function addCount(program: Command, invocation: Invocation): void {
   const command = program
     .command('count')

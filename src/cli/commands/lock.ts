@@ -14,7 +14,7 @@ interface HoldOptions {
   readonly value?: string
 }
 
-/** `balsa lock NAME -- CMD …`: runs a command while it holds a lock, and exits with its code. */
+/** `balsa lock NAME -- CMD …`: runs a command while holding a lock, and exits with the command's exit code. */
 export function addLock(program: Command, invocation: Invocation): void {
   const command = addHoldOptions(program.command('lock'))
     .description(
@@ -31,7 +31,9 @@ export function addLock(program: Command, invocation: Invocation): void {
   )
 }
 
-/** `balsa elect NAME [-- CMD …]`: stands for election; if it wins, runs a command, or leads until ctrl-C. */
+/**
+ * `balsa elect NAME [-- CMD …]`: campaigns in an election. Once elected, runs a command or stays leader until Ctrl-C.
+ */
 export function addElect(program: Command, invocation: Invocation): void {
   const command = addHoldOptions(program.command('elect'))
     .description(
@@ -76,7 +78,7 @@ function addHoldOptions(command: Command): Command {
 
 type Terms = QueueOptions & { readonly ttlMs: number; readonly signal: AbortSignal }
 
-/** Runs an action with a client, and aborts the signal in its options when this process is asked to end. */
+/** Runs an action with a client. The signal in its options aborts when this process receives a termination signal. */
 function whileWaiting(
   command: Command,
   invocation: Invocation,
@@ -92,7 +94,7 @@ function whileWaiting(
   )
 }
 
-/** Runs a command for as long as the lock is held. Resolves to its exit code when the lock may be released. */
+/** Runs a command for as long as the lock is held. Resolves to its exit code once it is safe to release the lock. */
 async function run(
   call: Call,
   words: readonly string[],
@@ -103,7 +105,7 @@ async function run(
   const { context } = call.invocation
   const job = new Job(words, { context, env: { BALSA_LOCK_TOKEN: `${held.token}` } })
   const lose = (): void => {
-    // If the cluster could not be reached, a tenth of the time is left. Half of that is kept for clocks that drift.
+    // If the cluster was unreachable, a tenth of the TTL remains. Half of that is reserved for clock drift.
     const isInTime = held.signal.reason instanceof BalsaError && held.signal.reason.code === 'TIMEOUT'
     job.end(isInTime ? ttlMs / 20 : 0)
     void tellLoss(call)

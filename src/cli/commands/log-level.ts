@@ -13,7 +13,9 @@ type NodeLevel = { readonly id: string; readonly endpoint: string } & (
   { readonly level: string; readonly previous: string } | { readonly error: string }
 )
 
-/** `balsa log-level [LEVEL]`: shows or sets the log level of running nodes. Exits with 3 if one does not answer. */
+/**
+ * `balsa log-level [LEVEL]`: shows or sets the log level of running nodes. Exits with 3 if any node does not respond.
+ */
 export function addLogLevel(program: Command, invocation: Invocation): void {
   const command = program
     .command('log-level')
@@ -23,7 +25,7 @@ export function addLogLevel(program: Command, invocation: Invocation): void {
   command.action(async (level: string | undefined, { node }: { node?: string }) => {
     await withClient(command, invocation, async (call) => {
       const { nodes: all } = await call.client.status()
-      // If nobody answers, no ids are known, and the user needs to hear why.
+      // If no node is reachable, their ids are unknown. Select them all, so that the user sees the cause.
       const isDown = !all.some(({ reachable }) => reachable)
       const chosen = all.filter(({ id }) => node === undefined || id === node || isDown)
       if (chosen.length === 0)
@@ -39,7 +41,7 @@ async function ask(node: NodeStatus, level: string | undefined, options: GlobalO
   const { id, clientAddress: endpoint } = node
   if (!node.reachable) return { id, endpoint, error: node.health }
   let failure: string | undefined
-  // The address that a node advertises may not work from here, as with the published ports of containers.
+  // A node's advertised address may be unreachable from here, as with published container ports.
   for (const address of new Set([endpoint, ...options.endpoints])) {
     try {
       return {
@@ -48,7 +50,7 @@ async function ask(node: NodeStatus, level: string | undefined, options: GlobalO
         ...(await askLogLevel(address, { level: level ?? '', node: id }, options)),
       }
     } catch (error) {
-      // All nodes refuse a user alike, so that ends the command.
+      // Every node would reject these credentials, so fail the whole command.
       if (
         !(error instanceof BalsaError) ||
         error.code === 'UNAUTHENTICATED' ||

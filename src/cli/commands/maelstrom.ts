@@ -40,7 +40,7 @@ async function maelstrom(settings: MaelstromSettings, { stdin, stdout, stderr }:
   if (electionMs < 3 * heartbeatMs) {
     throw new UsageError(`--election-ms ${electionMs} is less than three heartbeats of ${heartbeatMs} ms`)
   }
-  // Loaded only when needed, so that the other commands start fast.
+  // Loaded lazily, so that other commands start quickly.
   const { runMaelstromNode } = await import('../../tools/maelstrom/node.ts')
   const logger = pino({ base: {} }, stderr)
   const clock = systemClock({ keepAlive: true })

@@ -6,7 +6,7 @@ import { ExitCode } from '../failure.ts'
 import { printMiss, printTable, withClient, type Call } from '../with-client.ts'
 import { type Cell, colours, drawTable, type Colours } from '../terminal.ts'
 
-/** The interval at which a learner is offered for promotion, in milliseconds. */
+/** Interval between attempts to promote a learner, in milliseconds. */
 const RETRY_MS = 500
 
 const FORCE = ['--force', 'skip the safety checks'] as const
@@ -18,7 +18,7 @@ interface Flags {
   readonly peerAddress?: string
 }
 
-/** `balsa members`: shows the members of the cluster, and changes them. */
+/** `balsa members`: lists and changes the members of the cluster. */
 export function addMembers(program: Command, invocation: Invocation): void {
   const command = program
     .command('members')
@@ -40,7 +40,7 @@ export function addMembers(program: Command, invocation: Invocation): void {
         const { timeoutMs } = call.options
         const wanted = changeOf(id, given)
         const options = { timeoutMs, force: given.force ?? false }
-        // To remove an unknown node is no error for the cluster, so a misspelt name would go unnoticed.
+        // The cluster treats removing an unknown node as a no-op, so a typo would go unnoticed.
         if (wanted.action === 'remove' && !(await isMember(call, id))) {
           await printMiss(call, `${id} is not a member`)
           return ExitCode.NotFound
@@ -88,7 +88,7 @@ async function isMember({ client, options: { timeoutMs } }: Call, id: string): P
   return members.some((member) => member.id === id)
 }
 
-/** Makes a learner a voter as soon as it has caught up. */
+/** Promotes a learner as soon as it has caught up. */
 async function promoted(call: Call, id: string, { timeoutMs }: ChangeOptions): Promise<readonly Member[]> {
   for (;;) {
     try {
@@ -105,7 +105,7 @@ async function show(call: Call, members: readonly Member[]): Promise<number> {
   return ExitCode.Ok
 }
 
-/** The members, as a table for people. */
+/** Formats the members as a table. */
 function membersTable(members: readonly Member[], paint: Colours): string {
   const head = ['node', 'role', 'client address', 'peer address', 'state']
   const rows = members.map((member) => {

@@ -12,7 +12,7 @@ interface PutFlags extends NotationFlags {
   readonly fast?: boolean
 }
 
-/** `balsa put K V [K V …]`: writes all pairs or none, with one revision. */
+/** `balsa put K V [K V …]`: writes all pairs atomically, at one revision. */
 export function addPut(program: Command, invocation: Invocation): void {
   const command = program
     .command('put')
@@ -49,7 +49,7 @@ export function addPut(program: Command, invocation: Invocation): void {
       const options = callOptions(call.options)
       const report = async (result: object, words: string): Promise<number> => {
         await printResult(call, result, words)
-        // An unquoted value, or Redis's `EX 60`, makes pairs that nobody meant.
+        // An unquoted value, or Redis's `EX 60`, creates unintended pairs.
         if (pairs.length > 1 && !call.options.json)
           await write(invocation.context.stderr, `balsa: wrote ${pairs.length} keys\n`)
         return ExitCode.Ok
@@ -58,7 +58,7 @@ export function addPut(program: Command, invocation: Invocation): void {
         await call.client.putMany(pairs, { ...options, fast })
         return report({}, 'OK')
       }
-      // Older nodes know a time to live only for a single put.
+      // Older nodes support a TTL only on a single put.
       const { revision } = await (ttlMs !== undefined && pairs.length === 1
         ? call.client.put(...pairs[0]!, { ...options, ttlMs })
         : call.client.putMany(pairs, { ...options, ...(ttlMs !== undefined && { ttlMs }) }))

@@ -32,14 +32,14 @@ interface RecoverFlags extends IncompleteFlag {
 }
 
 interface RecoverContext extends CliContext {
-  /** Stops checking and downloading. A repair that has begun to write is finished. */
+  /** Aborts checking and downloading. A repair that has started writing runs to completion. */
   readonly signal: AbortSignal
 }
 
-/** The exit code that a node started on such a directory would have. */
+/** The exit code of a node that is started on a directory in each condition. */
 const EXIT_CODES = { nothing: 0, state: 4, promises: 4, copy: 8, leftBehind: 8 } as const
 
-/** `balsa recover --data DIR`: explains the damage and repairs whatever can be repaired safely. */
+/** `balsa recover --data DIR`: explains any damage and repairs it if that is safe. */
 export function addRecover(program: Command, invocation: Invocation): void {
   const command = program
     .command('recover')
@@ -70,7 +70,7 @@ export function addRecover(program: Command, invocation: Invocation): void {
     const { context } = invocation
     const options = globalOptions(command, context.env)
     const { keepingOwner } = await import('../../storage/directory-owner.ts')
-    // If a signal killed the process, the owner would not get the files back.
+    // If a signal killed the process, file ownership would not be restored.
     const report = await interruptible(context.signals, (signal) =>
       keepingOwner(flags.data!, () => recover(flags, options, { ...context, signal })),
     )
@@ -79,18 +79,18 @@ export function addRecover(program: Command, invocation: Invocation): void {
   })
 }
 
-/** The findings about a data directory, and the repair that was made or is suggested. */
+/** The findings for a data directory, and the repair that was made or is suggested. Printed as is with `--json`. */
 interface Report {
   readonly directory: string
   readonly node: string | null
-  /** `copy`: the directory is whole, but an older copy. `leftBehind`: the cluster has continued without its data. */
+  /** `copy`: the directory is intact, but an older copy. `leftBehind`: the cluster has continued without its data. */
   readonly damaged: 'nothing' | 'state' | 'promises' | 'copy' | 'leftBehind'
   readonly found: string
-  /** Empty if the findings need no explanation, and nothing is to be done. */
+  /** Empty if there is nothing to explain or do. */
   readonly meaning: string
   readonly remedy: string
   readonly done: boolean
-  /** The revision at which a new cluster continues, if one was made. */
+  /** The starting revision of the new cluster, if one was created. */
   readonly revision?: number
 }
 
@@ -101,7 +101,7 @@ async function recover(
 ): Promise<Report> {
   const directory = resolve(flags.data!)
   if (!existsSync(directory)) throw new UsageError(`no such directory: ${directory}`)
-  // Loaded only when needed, so that the other commands do not load LevelDB.
+  // Loaded lazily, so that other commands do not load LevelDB.
   const { NodeDisk } = await import('../../storage/node-disk.ts')
   const { examine } = await import('../../storage/recovery/examination.ts')
   const progress = new Checking(context)
@@ -119,7 +119,7 @@ async function recover(
     context.signal.throwIfAborted()
     if (flags.forceNewCluster === true) {
       if (found.damage === undefined) return await newCluster(disk, found, flags)
-      // Damage is only explained. Its repair is a decision of its own.
+      // Only report the damage. Repairing it is a separate decision.
       flags = { data: directory }
     }
     if (found.damage?.part === 'promises') return await lostPromises(directory, found, flags)
@@ -148,7 +148,7 @@ function intact(directory: string, { identity, log, leftBehind }: Examination): 
   }
 }
 
-/** Reports a directory whose node may have forgotten a promise, or sets it aside. */
+/** Reports a directory whose node may have forgotten a vote or an acknowledged entry, or sets it aside. */
 async function lostPromises(directory: string, found: Examination, flags: RecoverFlags): Promise<Report> {
   const { identity, damage, verdict } = found
   const report = {
@@ -170,7 +170,7 @@ async function lostPromises(directory: string, found: Examination, flags: Recove
   return { ...report, remedy: `The data was moved to ${aside}. ${way}`, done: true }
 }
 
-/** Reports, or repairs, a directory without whose data the cluster has continued. */
+/** Reports or repairs a directory that the cluster has left behind by continuing without its data. */
 async function leftBehind(
   disk: NodeDisk,
   found: Examination,
@@ -200,7 +200,7 @@ async function leftBehind(
   return { ...report, remedy, done: true }
 }
 
-/** Reports a damaged state, or rebuilds it. */
+/** Reports or rebuilds a damaged state. */
 async function damagedState(
   disk: NodeDisk,
   found: Examination,
@@ -269,7 +269,7 @@ async function fromPeer(
   }
 }
 
-/** Shows the progress of checking, for one database after the other. */
+/** Shows verification progress, one database at a time. */
 class Checking {
   readonly #context: CliContext
   #shown: { readonly name: string; readonly progress: Progress } | undefined
@@ -292,7 +292,10 @@ class Checking {
   }
 }
 
-/** Makes a new cluster of an intact directory whose old cluster has lost its majority, or says what that would do. */
+/**
+ * Turns an intact directory whose cluster has lost its majority into a new cluster. Without `--yes`, only describes
+ * the effect.
+ */
 async function newCluster(
   disk: NodeDisk,
   { identity, log, verdict }: Examination,
@@ -342,12 +345,12 @@ async function newCluster(
   }
 }
 
-/** The part of a report that says whose directory it is about. */
+/** The report fields that identify the directory and its node. */
 function about(directory: string, identity: Identity | undefined): Pick<Report, 'directory' | 'node'> {
   return { directory, node: identity?.nodeId ?? null }
 }
 
-/** The extent of a log, in words. */
+/** Describes the range of entries in a log, and its term. */
 function entriesOf({ recovered }: WholeLog): string {
   const { boundary, last, hardState } = recovered
   const entries =
@@ -355,7 +358,6 @@ function entriesOf({ recovered }: WholeLog): string {
   return `${entries}, term ${hardState.currentTerm}`
 }
 
-/** The report as text. */
 function wordsOf({ directory, node, damaged, found, meaning, remedy }: Report): string {
   const whose = node === null ? '' : `, node ${node}`
   const what = damaged === 'copy' || damaged === 'leftBehind' ? 'Do not use it' : 'Damaged'

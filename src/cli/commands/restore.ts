@@ -66,17 +66,17 @@ interface RestoreFlags extends MomentFlags, IncompleteFlag {
   readonly rootPassword?: string
 }
 
-/** A backup file, a snapshot of etcd, or a moment of an archive. */
+/** A backup file, an etcd snapshot, or a restore point in an archive. */
 interface Origin {
-  /** In bytes; 0 if not known. */
+  /** In bytes, or 0 if unknown. */
   readonly size: number
   restore(cluster: NewCluster, progress: Progress): Promise<Outcome>
 }
 
 interface Outcome {
-  /** The revision at which the new cluster begins. */
+  /** The revision at which the new cluster starts. */
   readonly revision: number
-  /** Describe what was restored, for people and for `--json`. */
+  /** What was restored, as text and for `--json`. */
   readonly words: string
   readonly json: object
   readonly warnings: readonly string[]
@@ -84,17 +84,17 @@ interface Outcome {
 
 /** The nodes to restore, and how to finish. */
 interface Plan extends Pick<NewCluster, 'members' | 'nodes'> {
-  /** The directory that holds everything that is created. */
+  /** The directory that contains everything the restore creates. */
   readonly directory: string
-  /** Called when all nodes are restored. */
+  /** Called once all nodes are restored. */
   finish(clusterName: string): Promise<void>
-  /** Removes everything that was created besides the nodes' data. */
+  /** Removes everything that was created, other than the nodes' data. */
   abandon(): void
-  /** Tells the user the next step. */
+  /** The next step for the user. */
   readonly advice: string
 }
 
-/** `balsa restore FILE`: makes the data directories of a new cluster from a backup or an archive. */
+/** `balsa restore FILE`: creates the data directories of a new cluster from a backup or an archive. */
 export function addRestore(program: Command, invocation: Invocation): void {
   const command = program
     .command('restore')
@@ -210,7 +210,8 @@ async function restore(
   })
 }
 
-// Loaded late, so that other commands start quickly. Not where they are needed: beside `using`, tsc leaves `.ts` in the path.
+// Loaded lazily, so that other commands start quickly. Not inlined, because tsc leaves `.ts` in an import path next
+// to `using`.
 const restoring = () => import('../../storage/backup/restoring.ts')
 const ownership = () => import('../../storage/directory-owner.ts')
 const etcdModules = () =>
@@ -242,7 +243,7 @@ function fromBackup({ name, size, bytes }: BackupSource, flags: RestoreFlags): O
   }
 }
 
-/** Says what the old cluster did that the new one does not. */
+/** Warns about the ways in which the new cluster differs from the old one. */
 function warningsAbout({ mirroring }: SnapshotMeta): string[] {
   const { archive, following } = mirroring
   return [
@@ -311,7 +312,8 @@ async function fromArchive(
       ? await chooseMoment(timeline, flags)
       : momentOf(flags.restorePoint, timeline)
   const words = momentWords(timeline, moment, flags)
-  // Clocks and zones differ, and the archive may grow from one machine to the next. Members that begin differently never agree.
+  // Clocks and time zones differ between machines, and the archive may grow between restores. Members that start from
+  // different states never converge.
   if (flags.node !== undefined && flags.members?.length !== 1 && flags.restorePoint === undefined) {
     throw new UsageError(
       `all members must be restored to exactly the same moment. For ${words}, ` +
@@ -349,7 +351,7 @@ function momentOf(id: string, { catalog, archive, end }: Timeline): Moment {
   if (base === undefined)
     throw new UsageError(`${archive.location} has no moment ${id}. Leave out --restore-point to be told one`)
   const reached = later || revision
-  // Writes alone do not get this far.
+  // Ordinary writes cannot advance the revision this far.
   if (end.revision - reached > 2 ** 39) {
     throw new UsageError(
       `the moment ${id} does not account for a promotion, so revisions could go back. ` +
@@ -359,7 +361,7 @@ function momentOf(id: string, { catalog, archive, end }: Timeline): Moment {
   return { base, revision, untilMs, reached }
 }
 
-/** Carries out the plan. If that fails, removes everything that was created. */
+/** Executes the plan. On failure, removes everything that was created. */
 async function fill(
   plan: Plan,
   origin: Origin,
@@ -393,14 +395,17 @@ async function fill(
   }
 }
 
-/** Plans a directory for `cluster start`. It stays marked until it is complete, so that nothing is started before. */
+/**
+ * Plans a directory for `cluster start`. It is marked as unfinished until the restore completes, so that it cannot be
+ * started early.
+ */
 async function planLocal(flags: RestoreFlags, self: readonly string[]): Promise<Plan> {
   if (flags.dir === undefined) {
     throw new UsageError('specify --dir DIR for a local cluster, or --node ID --data DIR for a single node')
   }
   if (flags.data !== undefined || flags.members !== undefined)
     throw new UsageError('--data and --members require --node')
-  readClusterFile(resolve(flags.dir)) // throws if a restore is running there or was killed
+  readClusterFile(resolve(flags.dir)) // throws if a restore into it is running or was killed
   const directory = await EmptyDirectory.take(flags.dir)
   const dir = directory.path
   const place = { nodes: flags.nodes ?? DEFAULT_NODES, dir, basePort: DEFAULT_BASE_PORT, self, env: {} }
@@ -431,7 +436,7 @@ async function planLocal(flags: RestoreFlags, self: readonly string[]): Promise<
   }
 }
 
-/** Plans one node's data directory. The identity is written last, and no node starts without it. */
+/** Plans a single node's data directory. The identity is written last, and a node cannot start without it. */
 async function planNode({
   node,
   data,
@@ -469,17 +474,17 @@ function removeEmpty(directory: string): void {
   }
 }
 
-/** The old name with a new random suffix, which replaces the suffix of an earlier restore. */
+/** The old name with a new random suffix, replacing any suffix from an earlier restore. */
 function newName(name: string): string {
   return `${name.replace(/-r[0-9a-f]{8}$/, '')}-r${randomBytes(4).toString('hex')}`
 }
 
-/** A directory for a command to fill: a new one, or an existing empty one. It may be a mount point or a link. */
+/** A new or existing empty directory to restore into. It may be a mount point or a symlink. */
 class EmptyDirectory {
-  /** The given path made absolute. Links are not resolved. */
+  /** The absolute path, with symlinks unresolved. */
   readonly path: string
   readonly #real: string
-  /** The outermost directory that was created for it. Undefined if it existed. */
+  /** The topmost directory that had to be created, or undefined if the directory already existed. */
   readonly #made: string | undefined
 
   private constructor(path: string, real: string, made: string | undefined) {
@@ -489,8 +494,8 @@ class EmptyDirectory {
   }
 
   /**
-   * Creates the directory, for its owner only, if it is missing.
-   * @throws UsageError if it is not empty, or not writable
+   * Creates the directory with owner-only permissions if it is missing.
+   * @throws UsageError if it is not empty or not writable
    */
   static async take(name: string): Promise<EmptyDirectory> {
     const path = resolve(name)
@@ -510,7 +515,7 @@ class EmptyDirectory {
     )
   }
 
-  /** Removes the directories that were created for it, unless something is in them. */
+  /** Removes the directories that were created for it, unless they are no longer empty. */
   discard(): void {
     if (this.#made === undefined) return
     for (let at = this.#real; ; at = dirname(at)) {

@@ -12,11 +12,11 @@ import { decode, display } from '../values.ts'
 
 const NOTATION = 'utf8'
 
-/** A warning for those who check passwords that come over an open connection. */
+/** Shown when access control is turned on over an unencrypted connection. */
 const NO_TLS =
   'balsa: without TLS, anyone who can read the traffic can see the passwords. Create certificates with\n' + '`balsa certs`, and turn on TLS with `balsa serve --tls-cert … --tls-key …`.\n'
 
-/** `$(cat FILE)` drops trailing newlines, so the file that set such a password does not log in. */
+/** `$(cat FILE)` strips trailing newlines, so logging in with the same file that set such a password would fail. */
 const PADDED_PASSWORD =
   'balsa: warning: the password begins or ends with whitespace, such as a blank line, and every login must include it.\n' +
   'If that is a mistake, set it again with `balsa user password`.\n'
@@ -24,7 +24,7 @@ const PADDED_PASSWORD =
 const WAYS = ['read', 'write', 'readwrite'] as const
 type Way = (typeof WAYS)[number]
 
-/** `balsa auth`: switches the checks of rights on and off. */
+/** `balsa auth`: turns access control on and off. */
 export function addAuth(program: Command, invocation: Invocation): void {
   const auth = program.command('auth').description('turn access control on or off')
   const status = auth.command('status').description('show whether access control is on')
@@ -52,7 +52,7 @@ async function isAuthEnabled({ client, options: { timeoutMs, signal } }: Call): 
   }
 }
 
-/** `balsa user`: the users, and their roles. */
+/** `balsa user`: manages users and their roles. */
 export function addUser(program: Command, invocation: Invocation): void {
   const user = program.command('user').description('list or manage users')
   listing(user, invocation, ({ enabled, users }) => {
@@ -107,7 +107,7 @@ export function addUser(program: Command, invocation: Invocation): void {
   }
 }
 
-/** `balsa role`: the roles, and what they allow. */
+/** `balsa role`: manages roles and their permissions. */
 export function addRole(program: Command, invocation: Invocation): void {
   const role = program.command('role').description('list or manage roles')
   listing(role, invocation, ({ roles }) => {
@@ -162,7 +162,10 @@ interface Flags {
   readonly prefix?: true
 }
 
-/** Makes a command that changes something. @param changeOf gets the arguments, and the flags */
+/**
+ * Sets up a command that changes users, roles or access control.
+ * @param changeOf builds the change from the arguments and flags
+ */
 function changing(
   command: Command,
   invocation: Invocation,
@@ -182,7 +185,7 @@ function changing(
   })
 }
 
-/** The command itself shows what there is. */
+/** Without a subcommand, the command lists the users or roles. */
 function listing(command: Command, invocation: Invocation, inWords: (rights: Rights) => string): void {
   const show = async (call: Call): Promise<number> => {
     const rights = await call.client.rights({ timeoutMs: call.options.timeoutMs })
@@ -225,7 +228,7 @@ function keysOf({ from, to }: RolePermission): string {
   return isPrefix ? `${text(from)}…` : `from ${text(from)} to ${text(to)}`
 }
 
-/** `balsa user token`: prints only the token, so that a script can take it as it is. */
+/** `balsa user token`: prints only the token, so that scripts can use the output directly. */
 function addToken(user: Command, invocation: Invocation): void {
   const command = user
     .command('token')

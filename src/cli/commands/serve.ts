@@ -19,7 +19,7 @@ import { Joining } from '../joining.ts'
 import { stopSignal } from '../signals.ts'
 import { readText } from '../text-input.ts'
 
-/** The process ends this long after `--drain-ms` even if the node has not stopped. */
+/** The process exits this long after `--drain-ms`, even if the node has not stopped. */
 const STOP_GRACE_MS = 10_000
 
 const EXIT_CODES = `
@@ -29,7 +29,7 @@ data, 70 a bug. The last line of the log explains what to do.`
 
 type ServeOptions = { readonly config?: string; readonly withParent?: boolean } & ConfigSources['flags']
 
-/** `balsa serve`: runs one node in this process, until a signal or an error ends it. */
+/** `balsa serve`: runs one node in this process until a signal or an error stops it. */
 export function addServe(program: Command, invocation: Invocation): void {
   const command = program
     .command('serve')
@@ -42,7 +42,7 @@ export function addServe(program: Command, invocation: Invocation): void {
     const { placeholder, description, defaultText } = SETTINGS[key]
     const help = `${description} Default: ${defaultText.replaceAll('`', '')}. (${environmentName(flag)})`
     command.addOption(
-      // Collects all values, so that a setting given twice is an error and not silently overridden.
+      // Collect all values, so that a repeated setting is an error instead of being silently overridden.
       new Option(`--${flag} <${placeholder}>`, help).argParser((text, before: string[] = []) => [
         ...before,
         text,
@@ -51,7 +51,7 @@ export function addServe(program: Command, invocation: Invocation): void {
   }
   command.addHelpText('after', EXIT_CODES)
   command.action(async (options: ServeOptions) => {
-    // The program has options of the same names, and takes them first.
+    // The program has global options with the same names, which consume these flags first.
     const { tlsCa, tlsCert, tlsKey } = command.optsWithGlobals<TlsFlags>()
     invocation.exitCode = await serve({ ...options, tlsCa, tlsCert, tlsKey }, invocation.context)
   })
@@ -60,21 +60,21 @@ export function addServe(program: Command, invocation: Invocation): void {
 /**
  * Runs a node until it stops.
  * @returns 0 if a signal stopped the node
- * @throws StopError if the node could not start, or stopped by itself
+ * @throws StopError if the node failed to start or stopped on its own
  */
 async function serve(
   { config: path, withParent, ...flags }: ServeOptions,
   context: CliContext,
 ): Promise<number> {
-  // Listens from the beginning, so that a signal during the start is not missed.
+  // Listen from the beginning, so that a signal during startup is not missed.
   using stop = stopSignal(context.signals, { withParent: withParent ?? false })
   const file = await readConfigFile(path ?? (context.env.BALSA_CONFIG || undefined), context)
   const { env, heapBytes, memoryBytes } = context
   const { config, warnings, newNodeProblem } = resolveConfig({ flags, env, file, heapBytes, memoryBytes })
   if (newNodeProblem !== undefined && !existsSync(join(config.dataDir, IDENTITY_FILE)))
     throw new ConfigurationError(newNodeProblem)
-  // Logs to the stream, not to the descriptor: the stream is flushed before the process ends.
-  // JSON escapes only some of the control characters.
+  // Log to the stream rather than the file descriptor, because the stream is flushed before the process exits. JSON
+  // escapes only some control characters, so escape the rest.
   const hooks = { streamWrite: (line: string) => escapeText(line, context.stdout) }
   const logger = pino({ level: config.logLevel, base: { node: config.id }, hooks }, context.stdout)
   for (const warning of warnings) logger.warn(warning)
@@ -90,8 +90,9 @@ async function serve(
       join: joining?.cluster,
       controlNode: withParent ? controlIn(env) : undefined,
     })
-    started.catch(() => {}) // reported below, unless the process ends first
-    // Checking large files may take minutes. The node can be dropped until then, because it has promised nothing yet.
+    started.catch(() => {}) // reported below, unless the process exits first
+    // Verifying large files can take minutes. It is safe to abandon the node during that time, because it has not
+    // voted or acknowledged anything yet.
     node = await Promise.race([started, stop.asked])
   } catch (error) {
     logger.fatal({ err: error }, 'the node could not start')
@@ -117,7 +118,7 @@ async function serve(
   }
   const { drainMs } = config
   logger.info({ reason, ...(drainMs > 0 && { drainMs }) }, 'the node is stopping')
-  // A second signal says that nobody waits for the balancers.
+  // A second signal skips the wait for load balancers to drain.
   stop.onRepeat(() => void node.stop())
   await bounded(node.stop(), drainMs + STOP_GRACE_MS)
   const late = await bounded(node.stopped, STOP_GRACE_MS)
@@ -126,7 +127,7 @@ async function serve(
   return 0
 }
 
-/** Waits for a promise, at most this long. Returns undefined if the time is over. */
+/** Waits for a promise with a timeout. Returns undefined if it times out. */
 async function bounded<T>(promise: Promise<T>, milliseconds: number): Promise<T | undefined> {
   let timer: NodeJS.Timeout | undefined
   const timeout = new Promise<undefined>((resolve) => {

@@ -16,7 +16,10 @@ import { InterruptedError, SIGNALS } from '../signals.ts'
 import { textPieces } from '../text-input.ts'
 import { colours } from '../terminal.ts'
 
-/** `balsa shell`: a prompt for these commands that uses one client for all lines. After an error it reads the next line. */
+/**
+ * `balsa shell`: an interactive prompt for these commands. All lines share one client, and an error does not end the
+ * session.
+ */
 export function shellOf(commands: Commands): AddCommand {
   return (program, invocation) => {
     program
@@ -32,7 +35,7 @@ export function shellOf(commands: Commands): AddCommand {
 }
 
 class Shell {
-  /** Has the options that the shell was started with. */
+  /** Holds the options that the shell was started with. */
   readonly #program: Command
   readonly #context: CliContext
   readonly #commands: Commands
@@ -46,7 +49,7 @@ class Shell {
     this.#options = globalOptions(program, context.env)
   }
 
-  /** Runs the lines of standard input. Resolves to the last exit code that was not 0, so that a script notices errors. */
+  /** Runs each line of standard input. Resolves to the last nonzero exit code, so that scripts can detect errors. */
   async runScript(): Promise<number> {
     const lines = createInterface({ input: Readable.from(textPieces('-', this.#context)) })
     let failed: number = ExitCode.Ok
@@ -59,7 +62,7 @@ class Shell {
     return failed
   }
 
-  /** Prompts for lines until `exit` or ctrl-D. */
+  /** Prompts for lines until `exit` or Ctrl-D. */
   async runAtTerminal(): Promise<void> {
     const { stdin, stdout, env, version } = this.#context
     await write(stdout, `Balsa ${version}, ${this.#options.endpoints.join(', ')}.\nType help or exit.\n`)
@@ -85,7 +88,7 @@ class Shell {
     })
     lines.prompt()
     for await (const line of lines) {
-      // The command gets the terminal: ctrl-C is a signal again, and a program under `lock` can read what is typed.
+      // Hand the terminal to the command: Ctrl-C becomes a signal again, and a program run by `lock` can read input.
       if (isOpen) lines.pause()
       if (stdin instanceof ReadStream) stdin.setRawMode(false)
       if ((await this.#runUntilSignal(line, 'SIGINT')) === 'exit') break
@@ -102,9 +105,9 @@ class Shell {
   }
 
   /**
-   * Runs a line. If its command listens for a signal, it may clean up first.
-   * @param survived the signal that ends only the command
-   * @throws InterruptedError after any other signal
+   * Runs a line. A command that handles signals gets to clean up first.
+   * @param cancelSignal the signal that cancels only the command, not the shell
+   * @throws InterruptedError on any other signal
    */
   async #runUntilSignal(line: string, survived?: string): Promise<number | 'exit'> {
     const { signals, stdout } = this.#context
@@ -157,21 +160,24 @@ class Shell {
     return {
       ...this.#context,
       shellClient: await client,
-      // After ctrl-C, the command would only complain that its client is closed.
+      // After Ctrl-C, the command's only error would be that its client is closed.
       get stderr() {
         return isInterrupted() ? new PassThrough().resume() : stderr
       },
     }
   }
 
-  /** Ends all calls and watches. The next line connects again. */
+  /** Cancels all calls and watches. The next line reconnects. */
   async #disconnect(): Promise<void> {
     const client = this.#client
     this.#client = undefined
     await (await client)?.close()
   }
 
-  /** A program with the shell's own options. A line may override all but those that the client was made with. */
+  /**
+   * A program preset with the shell's options. A line can override any of them except those used to create the
+   * client.
+   */
   #lineProgram(): Command {
     const program = newProgram(this.#context)
     for (const [name, value] of Object.entries(this.#program.opts()))
@@ -203,7 +209,7 @@ class Shell {
     return [whole.flatMap((word) => restOfWord(line, word) ?? []).map((rest) => typed + rest + end), typed]
   }
 
-  /** The commands of the shell in their groups, with what they do. */
+  /** Lists the shell's commands by group, with their descriptions. */
   async #helpText(): Promise<string> {
     const program = newProgram(this.#context)
     await addCommands(program, { context: this.#context, exitCode: ExitCode.Ok }, this.#commands)
@@ -223,16 +229,16 @@ class Shell {
 
 const MOST_LINES = 1000
 
-/** Matches the lines that may have a password or token. They are not saved. */
+/** Matches lines that may contain a password or token. These are not saved. */
 const HAS_SECRET = /(?:^|\s)(?:user\s(?:.*\s)?(?:add|password|passwd)\s|--(?:user|token)[\s=])/
 
-/** The path of the shell's history file: in XDG_STATE_HOME if that is set, else in the home directory. */
+/** The path of the shell's history file: in XDG_STATE_HOME if set, otherwise in the home directory. */
 export function historyFile(env: Readonly<Record<string, string | undefined>>): string {
   const state = env.XDG_STATE_HOME
   return state ? join(state, 'balsa_history') : join(env.HOME || homedir(), '.balsa_history')
 }
 
-/** Reads the lines of a history file, newest first, as readline wants them. Returns none if it cannot be read. */
+/** Reads a history file, newest line first as readline expects. Returns an empty list if it cannot be read. */
 export function loadHistory(path: string): string[] {
   try {
     const lines = readFileSync(path, 'utf8').split('\n')
@@ -242,7 +248,7 @@ export function loadHistory(path: string): string[] {
   }
 }
 
-/** Saves the lines, which are given newest first. Ignores errors, because nothing depends on the history. */
+/** Saves the lines, which are passed newest first. Ignores errors, because the history is not essential. */
 export function saveHistory(path: string, lines: readonly string[]): void {
   try {
     mkdirSync(dirname(path), { recursive: true })

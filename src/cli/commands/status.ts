@@ -18,13 +18,13 @@ import { colours, type Colours, drawTable, UNPAINTED, wrap } from '../terminal.t
 import { printTable, withClient } from '../with-client.ts'
 import { formatBuild } from '../build.ts'
 
-/** A node that does not answer within this time counts as unreachable. */
+/** A node that does not respond within this time is considered unreachable. */
 const LONGEST_WAIT_MS = 2000
 
-/** The width of the output if no terminal tells its own. */
+/** The output width when there is no terminal to report one. */
 const WIDTH = 80
 
-/** `balsa status`: shows a row for every node. Exits with 3 if there is no leader. */
+/** `balsa status`: prints one row per node. Exits with 3 if there is no leader. */
 export function addStatus(program: Command, invocation: Invocation): void {
   const command = program
     .command('status')
@@ -67,7 +67,7 @@ function fit(columns: readonly Column[], width: number): boolean {
   return tableOf(columns, UNPAINTED).indexOf('\n') <= width
 }
 
-/** The role and health of each node, and as many other columns as fit, the most useful first. */
+/** Each node's role and health, plus as many other columns as fit, in order of usefulness. */
 function statusColumns(status: ClusterStatus, width: number): Column[] {
   const all = columnsOf(status.nodes, {
     '': ({ id }) => (id === status.leader ? { text: '*', colour: 'good' } : ''),
@@ -112,7 +112,7 @@ function diskColumns({ nodes }: ClusterStatus): Column[] {
   })
 }
 
-/** Spreads columns over as many tables as it takes. Each repeats the first column. */
+/** Splits the columns across as many tables as needed. Each table repeats the first column. */
 function split([first, ...others]: readonly Column[], width: number): Column[][] {
   const tables: Column[][] = []
   for (const column of others) {
@@ -123,7 +123,7 @@ function split([first, ...others]: readonly Column[], width: number): Column[][]
   return tables
 }
 
-/** The cure, once for all nodes with the same trouble. The summary has the cure for a missing leader. */
+/** The remedies, listed once for all nodes with the same problem. The summary covers a missing leader. */
 function cures({ nodes }: ClusterStatus): Set<string> {
   const cureOf = (node: NodeStatus): string | undefined => {
     const access = node.reachable ? undefined : accessAdvice(node.health)
@@ -132,7 +132,7 @@ function cures({ nodes }: ClusterStatus): Set<string> {
   return new Set(nodes.flatMap((node) => cureOf(node) ?? []))
 }
 
-/** A line each for the archive and the standby, if there are any. */
+/** One line each for the archive and the standby, if configured. */
 function progress(status: ClusterStatus): string[] {
   const archive = archiveOf(status)
   const follow = followStatusOf(status)
@@ -147,7 +147,7 @@ function versionsOf({ nodes }: ClusterStatus): string[] {
   return [...new Set(nodes.flatMap((node) => versionOf(node) ?? []))]
 }
 
-/** A line about an upgrade, while the nodes run different versions. */
+/** A line about the upgrade in progress, if the nodes run different versions. */
 function upgrade(status: ClusterStatus): string[] {
   const versions = versionsOf(status)
   if (versions.length < 2) return []

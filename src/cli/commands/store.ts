@@ -1,6 +1,6 @@
 import type { Commands } from '../run.ts'
 
-/** The commands that read and write keys. The build puts them into one file, so that they start fast. */
+/** The commands that read and write keys. The build bundles them into one file, so that they start quickly. */
 export const STORE_COMMANDS: Commands = Object.freeze({
   put: async () => (await import('./put.ts')).addPut,
   get: async () => (await import('./get.ts')).addGet,

@@ -11,17 +11,17 @@ import { type Call, withClient } from '../with-client.ts'
 
 const EVERY_MS = 1000
 
-/** Switches to the alternate screen, without a cursor and without line wrap; and back. */
+/** Escape sequences that enter and leave the alternate screen, with the cursor hidden and line wrapping off. */
 const ENTER = '\u001b[?1049h\u001b[?25l\u001b[?7l'
 const LEAVE = '\u001b[?7h\u001b[?25h\u001b[?1049l'
 
-/** The keys that end the command: q, ctrl-C and ctrl-D. */
+/** The keys that quit: q, Ctrl-C and Ctrl-D. */
 const QUIT_KEYS = ['q', '\u0003', '\u0004'] as const
 
-/** The plots remember this many seconds: enough for a wide terminal. */
+/** Seconds of history kept for the plots: enough for a wide terminal. */
 const KEPT = 300
 
-/** `balsa top`: shows the nodes and their load, renewed each second. */
+/** `balsa top`: shows the nodes and their load, refreshed every second. */
 export function addTop(program: Command, invocation: Invocation): void {
   const command = program
     .command('top')
@@ -37,7 +37,7 @@ export function addTop(program: Command, invocation: Invocation): void {
       using stop = stopSignal(context.signals)
       void stop.asked.then(() => ended.abort())
       const isLive = stdout.isTTY === true && !options.json && !once && context.env.TERM !== 'dumb'
-      // A shell keeps the keyboard for its next line, and turns ctrl-C into a signal.
+      // The interactive shell keeps the keyboard for its next line, and turns Ctrl-C into a signal.
       const quit = context.shellClient ? undefined : () => ended.abort()
       using screen = isLive ? openScreen(context, quit) : undefined
       const hint = `Press ${quit ? 'q' : 'Ctrl-C'} to quit.`
@@ -62,7 +62,10 @@ export function addTop(program: Command, invocation: Invocation): void {
   })
 }
 
-/** Returns a function that asks for the status. If all endpoints die, it asks the other members that they have named. */
+/**
+ * Returns a function that polls the status. If all endpoints are down, it falls back to the other members that they
+ * last reported.
+ */
 function observer({ client, options, invocation }: Call): () => Promise<ClusterStatus> {
   const { tls, login, isTimeoutGiven } = options
   const timeoutMs = isTimeoutGiven ? options.timeoutMs : EVERY_MS
@@ -79,7 +82,7 @@ function observer({ client, options, invocation }: Call): () => Promise<ClusterS
   }
 }
 
-/** Takes over the terminal, and with `quit` its keyboard. Leaves them as they were when disposed. */
+/** Takes over the terminal, and the keyboard too if `quit` is given. Restores both when disposed. */
 function openScreen({ stdin, stdout }: CliContext, quit: (() => void) | undefined) {
   const pressed = (keys: Buffer): void => {
     if (QUIT_KEYS.some((key) => keys.includes(key))) quit?.()
@@ -89,7 +92,7 @@ function openScreen({ stdin, stdout }: CliContext, quit: (() => void) | undefine
   keyboard?.on('data', pressed)
   stdout.write(ENTER)
   return {
-    /** Overwrites line by line: clearing the screen first would flicker. */
+    /** Overwrites line by line, because clearing the screen first would flicker. */
     show(lines: readonly string[]): Promise<void> {
       const rows = lines.slice(0, stdout.rows || undefined).map((line) => `\u001b[K${line}`)
       return draw(stdout, `\u001b[H${rows.join('\n')}\u001b[J`)
@@ -113,7 +116,7 @@ function overview(status: ClusterStatus, width: number, paint: Colours): string[
   ]
 }
 
-/** The columns, the most useful first. */
+/** The columns, in order of usefulness. */
 function columns({ nodes }: ClusterStatus): Column[] {
   const figure = (name: Figure) => (node: NodeStatus) => formatFigure(name, figureOf(node.activity, name))
   return columnsOf(nodes, {
@@ -146,7 +149,7 @@ function fitting(all: readonly Column[], width: number): Column[] {
   return all.filter((column, i) => (used += GAP.length + widthOf(column)) <= width || i === 0)
 }
 
-/** Draws a table without borders, which would take the room of two columns. */
+/** Draws a borderless table, because borders would take up the space of two columns. */
 function rowsOf(shown: readonly Column[], paint: Colours): string[] {
   const painted = shown.map((column) => {
     const cells: Cell[] = [{ text: column.title, colour: 'strong' }, ...column.cells]
@@ -168,10 +171,10 @@ const PLOTTED = [
 
 const BARS = '▁▂▃▄▅▆▇█'
 
-/** The characters that a plot needs for its title, its value and its peak. */
+/** Width of a plot's title, current value and peak, in characters. */
 const LABELS_WIDTH = 34
 
-/** Draws the load of whichever node led, with a character for each second. */
+/** Plots the load of whichever node was leader at the time, one character per second. */
 function plots(history: readonly ClusterStatus[], width: number, paint: Colours): string[] {
   const leaders = history
     .slice(-Math.max(1, width - LABELS_WIDTH))

@@ -8,7 +8,7 @@ import { callOptions } from '../global-options.ts'
 import { printMiss, printResult, withClient } from '../with-client.ts'
 import { readText } from '../text-input.ts'
 
-/** `balsa transaction JSON`: what `client.transaction` does. Exits with 1 if a condition did not hold. */
+/** `balsa transaction JSON`: runs `client.transaction`. Exits with 1 if a condition fails. */
 export function addTransaction(program: Command, invocation: Invocation): void {
   const command = program
     .command('transaction')

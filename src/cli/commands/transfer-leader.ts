@@ -3,7 +3,7 @@ import type { Invocation } from '../context.ts'
 import { ExitCode } from '../failure.ts'
 import { printResult, withClient } from '../with-client.ts'
 
-/** `balsa transfer-leader [ID]`: hands leadership over to another node. */
+/** `balsa transfer-leader [ID]`: transfers leadership to another node. */
 export function addTransferLeader(program: Command, invocation: Invocation): void {
   const command = program
     .command('transfer-leader')

@@ -25,7 +25,7 @@ interface WatchCommandOptions extends NotationFlags {
   readonly exec?: string
 }
 
-/** `balsa watch [P]`: prints a line for each change as it comes, or runs a command. */
+/** `balsa watch [P]`: prints a line or runs a command for each change as it happens. */
 export function addWatch(program: Command, invocation: Invocation): void {
   const command = program
     .command('watch')
@@ -43,7 +43,8 @@ export function addWatch(program: Command, invocation: Invocation): void {
     const prefix = decode(word, notation)
     const { stdout } = invocation.context
     await withClient(command, invocation, async ({ client, options }) => {
-      // If there is no cluster, this says so. Later, the watch waits for it. Whoever may watch may also read this key.
+      // This read fails fast if the cluster is unreachable, whereas the watch would wait for it. Anyone who can watch
+      // the prefix can also read this key.
       const { revision } = await client.read([prefix.length > 0 ? prefix : '-'], callOptions(options))
       const watch = client.watch({ prefix }, { fromRevision: given.fromRevision ?? revision + 1 })
       for await (const change of watch) {
@@ -51,7 +52,7 @@ export function addWatch(program: Command, invocation: Invocation): void {
           const { exitCode, signal } = await run(given.exec, change, notation, invocation.context)
           if (exitCode === 0 && signal === undefined) continue
           const code = exitCode || new InterruptedError(signal!).exitCode
-          // Whoever repeats the command with this revision misses nothing.
+          // Rerunning the command from this revision misses no change.
           const again = `resume with --from-revision ${change.revision}`
           await write(
             invocation.context.stderr,
@@ -63,7 +64,7 @@ export function addWatch(program: Command, invocation: Invocation): void {
             ? JSON.stringify(jsonChange(change, notation))
             : inWords(change, notation, stdout)
           await print(stdout, `${line}\n`)
-          // Such as `balsa watch | head -1`.
+          // For example, `balsa watch | head -1`.
           if (stdout.destroyed) break
         }
       }
@@ -77,7 +78,7 @@ function inWords({ revision, key, entry }: Change, notation: Notation, to: Desti
   return `${revision}\t${escapeField(display(key, notation), to)}\t${escapeField(value, to)}`
 }
 
-/** Runs a command with a change. */
+/** Runs the `--exec` command for one change. */
 async function run(
   command: string,
   change: Change,
@@ -85,7 +86,7 @@ async function run(
   context: CliContext,
 ): Promise<JobEnd> {
   const { type, key, revision, entry } = change
-  // The environment cannot hold a zero byte.
+  // Environment variables cannot contain a null byte.
   const name = display(key, key.includes(0) ? 'hex' : notation)
   const env = { BALSA_TYPE: type, BALSA_KEY: name, BALSA_REVISION: `${revision}` }
   try {

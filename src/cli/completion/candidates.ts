@@ -6,27 +6,27 @@ import { ExitCode } from '../failure.ts'
 import { addCommands, type Commands, newProgram } from '../run.ts'
 import { keysFor } from './keys.ts'
 
-/** A completion of the word under the cursor. One that ends in `/` is a folder, and gets no space after it. */
+/** A completion for the word under the cursor. One that ends in `/` is a directory, and gets no trailing space. */
 export interface Candidate {
   readonly word: string
   readonly description?: string
 }
 
-/** The kind of word that belongs at a place in a command line. */
+/** The kind of word expected at a position in a command line. */
 type Expected = readonly Candidate[] | 'keys' | 'files'
 
-/** Operands are recognised by their names in the help, so a new command completes without further ado. */
+/** Operands are recognized by their names in the help, so new commands get completion automatically. */
 const KEY_NAMES = /^(?:keys?|prefix|from|to)$/
 const FILE_NAMES = /^(?:file|dir|folder|path)\b/
 
-/** Characters that a terminal would obey, or that the command line refuses. */
+/** Characters that a terminal would interpret, or that the CLI rejects. */
 const UNTYPABLE = /[\p{Cc}\p{Bidi_Control}\u2028\u2029\uFFFD]/u
 
 /**
- * Completes a word of a command line. It never runs the command.
- * @param before the words before it, without `balsa`
- * @param typed its beginning
- * @returns 'files' if it names a file, which shells complete best themselves
+ * Completes one word of a command line. Never runs the command.
+ * @param before the preceding words, without `balsa`
+ * @param typed the part of the word typed so far
+ * @returns 'files' if a file name is expected, which is best left to the shell
  */
 export async function candidatesFor(
   before: readonly string[],
@@ -63,15 +63,16 @@ export async function candidatesFor(
   // `backup` takes a file or a subcommand.
   if (expected === 'files') return typed !== '' && subcommands.length > 0 ? subcommands : 'files'
   if (expected === 'keys') {
-    // No cluster, no right to read or a wrong option: the command will say so, but a prompt is no place for it.
+    // Ignore errors such as an unreachable cluster, a missing permission or a bad option. The command itself will
+    // report them.
     const keys = await keysFor(start, words, program, context).catch(() => [])
-    // Whoever names a key `--prefix` must not make it an option of somebody else's `delete`.
+    // A key named `--prefix` must not turn into an option of another user's `delete`.
     expected = keys.filter((key) => !takesOptions || !key.startsWith('-')).map((word) => ({ word }))
   }
   return matching([...subcommands, ...expected], start).map((each) => ({ ...each, word: lead + each.word }))
 }
 
-/** Completes the name of a file. */
+/** Completes a file name. */
 export async function filesFor(typed: string): Promise<Candidate[]> {
   const folder = typed.slice(0, typed.lastIndexOf('/') + 1)
   const entries = await readdir(folder || '.', { withFileTypes: true }).catch(() => [])

@@ -7,11 +7,13 @@ import { PermissionDeniedError } from '../../errors.ts'
 import type { CliClient, CliContext } from '../context.ts'
 import { globalOptions } from '../global-options.ts'
 
-/** Time limit for the keys unless the line gives one, in milliseconds. The prompt is frozen meanwhile. */
+/** Default timeout for fetching keys, in milliseconds. The prompt is blocked in the meantime. */
 const KEYS_MS = 500
 const MOST_KEYS = 500
 
-/** The keys with a prefix, each up to the next `/`. Asks the cluster that the words name, as the user that they name. */
+/**
+ * Lists the keys with a prefix, each truncated after the next `/`. Uses the cluster and user from the command line.
+ */
 export async function keysFor(
   prefix: string,
   words: readonly string[],
@@ -43,7 +45,7 @@ async function childrenOf(prefix: string, client: CliClient, options: ReadOption
   return withLast(keys, { prefix }, client, options)
 }
 
-/** For a user who may not read all keys with the prefix: looks into each range that their roles grant. */
+/** For a user who cannot read the whole prefix: lists each range that their roles grant. */
 async function readableChildrenOf(
   prefix: string,
   client: CliClient,
@@ -69,7 +71,10 @@ async function readableChildrenOf(
     .sort((one, other) => Buffer.compare(one, other))
 }
 
-/** A shell inserts what all candidates begin with. With the last key among them, that holds for those left out, too. */
+/**
+ * A shell inserts the common prefix of all candidates. Adding the last key keeps that prefix correct for the keys
+ * beyond the limit, too.
+ */
 async function withLast(
   keys: Uint8Array[],
   range: Range,
@@ -81,9 +86,9 @@ async function withLast(
   return keys
 }
 
-/** The part of a granted range whose keys begin with the prefix, if any. */
+/** The part of a granted range whose keys start with the prefix, if any. */
 function overlapOf(granted: RolePermission, prefix: Uint8Array): Range | undefined {
-  // No text has this byte.
+  // This byte never occurs in UTF-8.
   const end = Buffer.concat([prefix, Buffer.of(0xff)])
   const from = Buffer.compare(granted.from, prefix) > 0 ? granted.from : prefix
   const to = granted.to !== undefined && Buffer.compare(granted.to, end) < 0 ? granted.to : end

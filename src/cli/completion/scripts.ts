@@ -1,5 +1,6 @@
-// Each script hands the line to `balsa completion SHELL --line`, so it stays valid when Balsa is upgraded. The answer
-// is `files`, or `words` and then a line for each candidate. Others choose the keys, so no script evaluates an answer.
+// Each script passes the line to `balsa completion SHELL --line`, so it keeps working after Balsa is upgraded. The
+// output is `files`, or `words` followed by one line per candidate. Keys are untrusted input, so the scripts never
+// evaluate the output.
 
 const BASH = `_balsa() {
   local kind rest
@@ -56,5 +57,5 @@ end
 complete --command balsa --no-files --arguments '(__balsa_complete)'
 `
 
-/** The script that sets up completion, for each shell. */
+/** The completion script for each shell. */
 export const SCRIPTS = Object.freeze({ bash: BASH, zsh: ZSH, fish: FISH })

@@ -6,8 +6,9 @@ const STATEMENT =
   /[ \t]*(?:#[^\n]*|(?:export[ \t]+)?([\p{L}\p{N}_.-]+)[ \t]*=(?:[ \t]*("[^"]*"|'[^']*')[ \t]*(?:#[^\n]*)?|([^\n]*)))?(?:\n|$)/uy
 
 /**
- * Reads a `.env` file. Node's parser skips malformed lines and reports no positions, so it gets one checked value at a time.
- * There is no standard: a value that dotenv, Docker Compose and shells read differently is refused.
+ * Parses a `.env` file. Node's parser skips malformed lines and reports no positions, so it is given one validated
+ * value at a time. The format has no standard, so a value that dotenv, Docker Compose and shells interpret
+ * differently is rejected.
  * @throws TextError
  */
 export function envItems(text: string, warn: Warn): Item[] {

@@ -8,10 +8,13 @@ export interface Item {
   readonly line: number
 }
 
-/** Reports something that is not imported as the file has it. Only the first line with each message is shown. */
+/**
+ * Reports something that is not imported exactly as written. Each message is shown only for the first line that
+ * triggers it.
+ */
 export type Warn = (line: number, message: string) => void
 
-/** Creates the error for a mistake in a line of the file. */
+/** Creates the error for an invalid line in the file. */
 export function lineError(line: number, message: string): TextError {
   return new TextError(`line ${line}: ${message}`)
 }

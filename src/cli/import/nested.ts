@@ -12,7 +12,7 @@ import {
 } from 'yaml'
 import { type Item, lineError } from './item.ts'
 
-/** Aliases can form a cycle, or multiply a small file. */
+/** Aliases can form a cycle, or expand a small file exponentially. */
 const MAX_DEPTH = 100
 const MAX_NODES = 1_000_000
 
@@ -26,7 +26,8 @@ export function jsonItems(text: string): Item[] {
     const line = text.slice(0, offsetOf(problem, text)).split('\n').length
     throw lineError(line, `invalid JSON: ${problem.replaceAll(/\s+/g, ' ')}`)
   }
-  // JSON is YAML, and that parser keeps what JSON.parse loses: positions, duplicate keys and the digits of numbers.
+  // JSON is valid YAML, and the YAML parser preserves what JSON.parse loses: positions, duplicate keys and the exact
+  // digits of numbers.
   return yamlItems(text.replaceAll('\t', ' '))
 }
 
@@ -35,7 +36,7 @@ export function yamlItems(text: string): Item[] {
   const lineCounter = new LineCounter()
   const lineAt = (offset = 0): number => lineCounter.linePos(offset).line
   const lineOf = (node: Node): number => lineAt(node.range?.[0])
-  // In the failsafe schema every scalar is a string, so 1.10 and no stay as they are.
+  // In the failsafe schema every scalar is a string, so `1.10` and `no` are kept as written.
   const documents = parseAllDocuments(text, {
     schema: 'failsafe',
     resolveKnownTags: false,
@@ -142,7 +143,10 @@ function syntaxProblem(text: string): string | undefined {
   }
 }
 
-/** V8 gives no position for an unexpected token, so this searches for the shortest start of the text that has one. */
+/**
+ * V8 reports no position for an unexpected token, so this searches for the shortest prefix of the text that contains
+ * one.
+ */
 function offsetOf(problem: string, text: string): number {
   const position = / at position (\d+)/.exec(problem)?.[1]
   if (position !== undefined) return Number(position)

@@ -16,7 +16,7 @@ const KNOWN_FIELDS: Readonly<Record<RecordFormat, readonly string[]>> = {
 /** `etcdctl get -w json` and `balsa get --json` wrap their records in an object with these fields. */
 const ENVELOPE_FIELDS = ['header', 'kvs', 'more', 'count', 'revision', 'entries']
 
-/** In characters, up to the first record. */
+/** Maximum number of characters before the first record. */
 const MAX_ENVELOPE_HEAD = 4096
 
 const EXPECTED = 'expected a record such as {"key": "a", "value": "1"}'
@@ -41,7 +41,7 @@ export async function* recordItems(
       continue
     }
     const format = given ?? formatOf(fields)
-    // A record that has lost the field that marks it as base64 must not pass for text.
+    // A record that has lost the field marking it as base64 must not be mistaken for text.
     if (fields.encoding === undefined && format !== (fileFormat ??= format))
       throw lineError(line, `a record in ${format} format follows ${fileFormat} records: pass --format`)
     const item = itemOf(fields, format, line, warn)

@@ -18,14 +18,15 @@ export interface SourceOptions {
   readonly prefix?: string
 }
 
-/** Settings are parsed in memory. In characters. */
+/** Maximum size of a settings file in characters, because settings are parsed in memory. */
 const MAX_SETTINGS_LENGTH = 16 * 1024 * 1024
 
 const MAX_WARNINGS = 20
 
 /**
- * Reads the keys in a file, or in standard input for `-`. Records are streamed; settings are checked before the first is returned.
- * @throws TextError for a mistake in a line, UsageError if the file cannot be read
+ * Reads the keys from a file, or from standard input for `-`. Records are streamed; settings are fully validated
+ * before the first is returned.
+ * @throws TextError for an invalid line, UsageError if the file cannot be read
  */
 export async function* readItems(
   path: string,
@@ -67,7 +68,7 @@ export async function* readItems(
   }
 }
 
-/** Returns undefined for records, whatever the file is called. Adds the text that it consumes to `head`. */
+/** Returns undefined for records, regardless of the file name. Appends the text that it consumes to `head`. */
 async function detect(
   path: string,
   source: AsyncIterator<string>,
