@@ -3,10 +3,10 @@ import { BalsaError, TimeoutError } from '../errors.ts'
 import { type CallOptions, checkTimeout, signalOf } from './arguments.ts'
 
 /**
- * Applies `timeoutMs` to a call that consists of several requests and waits. `run` gets a signal that is aborted when the time is up
- * or the caller's signal is aborted. Without `timeoutMs`, there is no deadline.
+ * Applies `timeoutMs` to a call that consists of several requests and waits. `run` receives a signal that is aborted
+ * when the timeout expires or the caller's signal is aborted. Without `timeoutMs`, there is no deadline.
  *
- * @param what names the call in the TimeoutError
+ * @param label names the call in the TimeoutError
  */
 export async function withDeadline<Result>(
   what: string,

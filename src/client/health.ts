@@ -2,23 +2,23 @@ import { Reader, Writer } from '../wire/protobuf.ts'
 import { ask } from './unary-call.ts'
 import { dialTls, type TlsOptions } from './credentials.ts'
 
-/** The states of grpc.health.v1, by their numbers. */
+/** The grpc.health.v1 states, indexed by enum value. */
 const STATES = ['UNKNOWN', 'SERVING', 'NOT_SERVING', 'SERVICE_UNKNOWN'] as const
 
 /** The health of a node or of one of its services. */
 export type HealthState = (typeof STATES)[number]
 
 /**
- * The services that a node reports on: `''` serves while the disk works, `balsa.v1.Kv` while the node knows a leader.
+ * The services that a node reports on. `''` is serving while the disk works, and `balsa.v1.Kv` while the node knows a
+ * leader.
  */
 export const HealthService = { Node: '', Kv: 'balsa.v1.Kv' } as const
 
 /**
- * Asks one node for its health (https://github.com/grpc/grpc/blob/master/doc/health-checking.md).
+ * Checks one node's health (https://github.com/grpc/grpc/blob/master/doc/health-checking.md).
  *
- * @param timeoutMs the longest time it may take, in milliseconds
  * @param tls default: no TLS
- * @throws UnavailableError if the node does not answer in time
+ * @throws UnavailableError if the node does not respond within `timeoutMs`
  */
 export function checkHealth(
   endpoint: string,

@@ -5,21 +5,21 @@ import { type CallOptions, checkOptions, checkTimeout, leaseOf, signalOf } from 
 import { promiseOf } from './promise.ts'
 import type { Requests } from './requests.ts'
 
-/** A lease of any client, as the leader sees it. */
+/** Information about any client's lease, as seen by the leader. */
 export interface LeaseInfo {
   readonly id: string
   readonly ttlMs: number
-  /** The time until it ends if nobody renews it, in milliseconds. */
+  /** Milliseconds until the lease expires, unless it is renewed. */
   readonly leftMs: number
-  /** Its keys in order, if they were asked for. They have their full names, also in a namespace. */
+  /** The attached keys in order, if requested. They include any namespace prefix. */
   readonly keys?: readonly Uint8Array[]
 }
 
 /** Which leases to look up. */
 export interface LeasesOptions extends CallOptions {
-  /** Up to 10,000. Those that have ended are left out of the result. Default: all leases. */
+  /** Up to 10,000 lease ids. Leases that have expired or been revoked are omitted. Default: all leases. */
   readonly ids?: readonly string[] | undefined
-  /** Lists their keys, too. Needs `ids`, and the right to read these keys. */
+  /** Include each lease's keys. Requires `ids`, and read permission for those keys. */
   readonly keys?: boolean | undefined
 }
 
@@ -31,7 +31,7 @@ const LEASES_OPTIONS = new Set<string>([
 ] satisfies (keyof LeasesOptions)[])
 
 /**
- * Looks up leases without renewing them. A list of all is read in pages, and the timeout applies to each.
+ * Looks up leases without renewing them. The full list is read in pages, and the timeout applies to each page.
  * @internal
  */
 export function findLeases(
@@ -43,7 +43,7 @@ export function findLeases(
     const given = checkOptions(options, LEASES_OPTIONS) ?? {}
     const query = queryOf(given)
     const timeoutMs = checkTimeout(given.timeoutMs ?? defaultTimeoutMs)
-    // The nodes take an empty list for all leases.
+    // The nodes would interpret an empty list as "all leases".
     if (given.ids?.length === 0) return resolve([])
     const infoOf = ({ id, ttlMs, leftMs, keys }: LeaseStatus, index: number): LeaseInfo => ({
       id: `${query.leases[index] ?? id}`,
@@ -69,7 +69,7 @@ export function findLeases(
 }
 
 /**
- * Ends a lease, whoever holds it.
+ * Revokes a lease, regardless of which client holds it.
  * @internal
  */
 export function revokeLease(

@@ -7,29 +7,30 @@ import { promiseOf } from './promise.ts'
 import type { FollowedCluster } from './dispatch/followed-cluster.ts'
 import type { Requests } from './requests.ts'
 
-/** The options of a lease. */
+/** Options for granting a lease. */
 export interface LeaseTerms {
-  /** The lease ends if this client does not renew it for this long, in milliseconds. */
+  /** Time to live in milliseconds. The lease expires if the client does not renew it for this long. */
   readonly ttlMs: number
 }
 
 /**
- * A lease. The client renews it by itself until it is revoked or the client is closed. When it ends, the nodes delete the keys
- * that were put with it. So they say that somebody is there.
+ * A lease, which the client renews automatically until it is revoked or the client is closed. When the lease ends,
+ * the keys attached to it are deleted, so their presence shows that the holder is alive.
  */
 export class Lease {
-  /** For `leaseId` of a put: the number in decimal, because it may have 64 bits. */
+  /** The id to pass as `leaseId`. It is a decimal string, because the number can have 64 bits. */
   readonly id: string
   readonly ttlMs: number
   /**
-   * Aborted when the lease is over, or may soon be: before the nodes can end it, if the client could not renew it in time. It
-   * counts by this machine's own clock. Code that blocks the event loop finds out only afterwards.
+   * Aborted when the lease has ended or may be about to. If the client cannot renew it in time, this happens before
+   * the cluster can expire it, as measured by the local clock. Code that blocks the event loop finds out only
+   * afterward.
    */
   readonly signal: AbortSignal
   readonly #revoke: () => Promise<void>
 
   /**
-   * @param revoke asks the nodes to end it, once
+   * @param revoke revokes the lease, at most once
    * @internal
    */
   constructor(id: bigint, ttlMs: number, signal: AbortSignal, revoke: () => Promise<void>) {
@@ -39,27 +40,35 @@ export class Lease {
     this.#revoke = revoke
   }
 
-  /** Ends the lease now, and deletes its keys. If this fails, it ends when its time is over. Idempotent. */
+  /**
+   * Revokes the lease and deletes its keys. If this fails, the lease still expires after its time to live.
+   * Idempotent.
+   */
   revoke(): Promise<void> {
     return this.#revoke()
   }
 
-  /** Revokes it. Does not reject: the work of the block is done, and the lease ends in any case. */
+  /** Revokes the lease. Never rejects, because the block's work is done and the lease will expire anyway. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.revoke().catch(() => {})
   }
 }
 
-/** A lease is renewed after this part of its time. So two renewals may fail. */
+/** A lease is renewed after this fraction of its TTL, so two renewals can fail. */
 const RENEW_AFTER = 1 / 3
 
-/** Renewals that are due within this part of the lease's time are sent with the others. A failed one is tried again after it. */
+/**
+ * Renewals due within this fraction of the TTL are batched together. It also sets the retry delay after a failure.
+ */
 const TOGETHER = 1 / 12
 
-/** A lease counts as lost after this part of its time: clocks do not go equally fast, and whoever holds it has to stop. */
+/**
+ * A lease is considered lost after this fraction of its TTL, to allow for clock drift and give the holder time to
+ * stop.
+ */
 const SURE_FOR = 0.9
 
-/** The longest time that a timer takes, in milliseconds. */
+/** The maximum delay that a timer accepts, in milliseconds. */
 const LONGEST_WAIT_MS = 2 ** 31 - 1
 
 /** A lease that the client keeps alive. */
@@ -67,14 +76,17 @@ interface Held {
   readonly id: bigint
   readonly ttlMs: number
   readonly ended: AbortController
-  /** The time when the last renewal that succeeded was sent. The nodes count from later on. */
+  /** When the last successful renewal was sent. The nodes start counting later than this. */
   sentAt: number
-  /** The time of the next renewal; Infinity while one is under way. */
+  /** When the next renewal is due; Infinity while one is in flight. */
   renewAt: number
   revoked?: Promise<void>
 }
 
-/** Keeps all leases of a client alive: one timer for all, and one request for those that are due at about the same time. */
+/**
+ * Keeps all of a client's leases alive, with a single timer and one request for those that are due at about the same
+ * time.
+ */
 export class LeaseHolder {
   readonly #requests: Requests
   readonly #clock: Clock
@@ -86,14 +98,14 @@ export class LeaseHolder {
   constructor(cluster: FollowedCluster, requests: Requests, clock: Clock) {
     this.#requests = requests
     this.#clock = clock
-    // The new cluster may have given away what these leases protect.
+    // The restored cluster may have given whatever these leases protect to another client.
     cluster.onRestored((cause) => {
       for (const held of this.#held)
         this.#lose(held, new AbortedError(`lease ${held.id} was lost: the cluster was restored`, { cause }))
     })
   }
 
-  /** Grants a lease, and keeps it alive. */
+  /** Grants a lease and keeps it alive. */
   grant({ ttlMs, ...options }: LeaseTerms & CallOptions): Promise<Lease> {
     return promiseOf('lease', undefined, (resolve, reject) => {
       const sentAt = this.#clock.now()
@@ -105,13 +117,13 @@ export class LeaseHolder {
   }
 
   /**
-   * Asks the nodes to end all leases, so that nobody has to wait until their time is over. The dispatcher still sends these requests
-   * when it is closed after this.
+   * Revokes all leases, so that other clients do not have to wait for them to expire. The dispatcher still sends
+   * these requests if it is closed right afterward.
    */
   close(): void {
     this.#closed = true
     this.#timer?.cancel()
-    // A lease whose revocation fails ends when its time is over.
+    // If the revocation fails, the lease expires on its own.
     for (const held of this.#held) this.#revoke(held, 'the client is closed').catch(() => {})
   }
 
@@ -130,8 +142,8 @@ export class LeaseHolder {
   }
 
   /**
-   * Asks the nodes to end a lease. If they cannot be reached, the caller is told, and they are asked again after a while: a new leader
-   * gives the lease its full time again, and others may be waiting for its end.
+   * Sends a revocation. If the cluster is unreachable, rejects but keeps retrying in the background: a new leader
+   * restarts the lease's TTL, and other clients may be waiting for it to end.
    */
   #end(held: Held, resolve: () => void, reject: (error: BalsaError) => void): void {
     const failed = (error: BalsaError): void => {
@@ -159,7 +171,7 @@ export class LeaseHolder {
     })
   }
 
-  /** Gives up the leases whose time is over, and renews those that are due. */
+  /** Gives up the leases that were not renewed in time, and renews those that are due. */
   #look(): void {
     const now = this.#clock.now()
     const due: Held[] = []
@@ -173,7 +185,7 @@ export class LeaseHolder {
         next = Math.min(next, sureUntil)
       } else next = Math.min(next, sureUntil, held.renewAt)
     }
-    // Short leases must not wait for the log with long ones.
+    // Renewals of long leases go through the log, so send short ones separately to avoid that wait.
     for (const isLong of [false, true]) {
       const group = due.filter(({ ttlMs }) => ttlMs >= LONG_LEASE_MS === isLong)
       for (let i = 0; i < group.length; i += MAX_REQUEST_ITEMS)

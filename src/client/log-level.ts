@@ -9,7 +9,7 @@ interface LogLevelOptions {
   readonly login?: Login | undefined
 }
 
-/** Asks one node for its log level, and sets it if the request has one. Rejects like `ask`. */
+/** Gets one node's log level, or sets it if the request has one. Rejects like `unaryCall`. */
 export function askLogLevel(
   endpoint: string,
   request: LogLevelRequest,

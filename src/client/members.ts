@@ -4,34 +4,34 @@ import type { CallOptions } from './arguments.ts'
 import { UnreachedError } from './unary-call.ts'
 import type { Connector } from './runtime.ts'
 
-/** A member of the cluster, as the leader sees it. */
+/** A cluster member, as seen by the leader. */
 export type Member = MemberStatus
 
 /**
- * A change of one member:
+ * A change to one member:
  *
- * - `learner`: adds a member that gets all data, but does not vote. Makes a voter a learner.
- * - `voter`: makes a learner a voter.
+ * - `learner`: adds a non-voting member that receives all data, or demotes a voter.
+ * - `voter`: promotes a learner to a voter.
  * - `remove`: removes a member.
- * - `update`: changes the addresses of a member.
- * - `replace`: a node has lost its disk. Its new data directory takes the place of the old one, as a learner.
+ * - `update`: changes a member's addresses.
+ * - `replace`: for a node that has lost its disk. Its new data directory replaces the old one, as a learner.
  */
 export interface MemberChange {
   readonly action: MemberAction
   readonly id: string
-  /** The addresses of its ports (`host:port`). Default: as before. A new member needs a `peerAddress`. */
+  /** The member's addresses (`host:port`). Default: unchanged. A new member requires a `peerAddress`. */
   readonly peerAddress?: string | undefined
   readonly clientAddress?: string | undefined
 }
 
 export interface ChangeOptions extends CallOptions {
-  /** Makes the change even if it endangers the cluster. */
+  /** Skip the safety checks. */
   readonly force?: boolean | undefined
 }
 
 /**
- * Asks the leader for the members, and to change them, by way of the first node that can be reached. Rejects with
- * UnavailableError if none can, or if the leader refuses for now; with InvalidArgumentError if a change makes no sense.
+ * Lists or changes the members through the first reachable node. Rejects with UnavailableError if none is reachable
+ * or the leader temporarily refuses, and with InvalidArgumentError if a change is invalid.
  */
 export async function askMembers(
   connector: Pick<Connector, 'askMembers'>,
@@ -51,7 +51,6 @@ export async function askMembers(
   throw last
 }
 
-/** The request for these changes. */
 export function changeRequest(changes: readonly MemberChange[], force: boolean): MembersRequest {
   const given = changes.map(({ action, id, peerAddress = '', clientAddress = '' }) => ({
     action,

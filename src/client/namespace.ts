@@ -6,8 +6,8 @@ import { type Change, changeOf, Entry, type OwnBytes } from './results.ts'
 import { keyRange, type Range } from './scan.ts'
 
 /**
- * Translates between the caller's keys and the store's: checks a key and adds the prefix on the way in, and removes the prefix on
- * the way out. A client that sees all keys has an empty prefix. The methods that check throw InvalidArgumentError.
+ * Translates between the caller's keys and the store's: validates keys and adds the prefix on the way in, and strips
+ * it on the way out. A client without a namespace has an empty prefix. Validation throws InvalidArgumentError.
  */
 export class Namespace {
   readonly limits: SizeLimits
@@ -18,29 +18,29 @@ export class Namespace {
     this.prefix = prefix
   }
 
-  /** A namespace within this one. */
+  /** Returns a namespace nested in this one. */
   nested(prefix: Bytes): Namespace {
     return new Namespace(this.limits, this.key(prefixBytes(prefix)))
   }
 
   // ---- to the store ----
 
-  /** A key that is written. The prefix counts toward its limit. */
+  /** Converts a key to be written. The prefix counts toward the key size limit. */
   key(key: Bytes): Uint8Array {
     const own = keyBytes(key, this.limits)
     return this.prefix.length === 0 ? own : keyBytes(this.#prefixed(own), this.limits)
   }
 
-  /** A key that is only looked for. */
+  /** Converts a key that is only looked up. */
   soughtKey(key: Bytes): Uint8Array {
     return this.#prefixed(soughtKey(key, this.limits))
   }
 
-  /** A range. Open ends stop at the ends of the namespace. */
+  /** Converts a range. Open bounds are clamped to the namespace. */
   range(range: Range): KeyRange {
     const own = keyRange(range, this.limits)
     if (this.prefix.length === 0) return own
-    // A key that equals the prefix is left out: its name here would be empty, which no call accepts.
+    // Exclude the key that equals the prefix: in this namespace it would be the empty key, which no call accepts.
     const bound = (key: Uint8Array): Uint8Array =>
       key.length === 0 ? keyAfter(this.prefix) : this.#prefixed(key)
     return { from: bound(own.from), to: own.to === undefined ? prefixEnd(this.prefix) : bound(own.to) }
@@ -60,7 +60,7 @@ export class Namespace {
     return new Entry(this.#stripped(found))
   }
 
-  /** The entries of a read, with undefined for each missing key. */
+  /** Converts the entries of a read, keeping undefined for each missing key. */
   entries(found: readonly (KeyEntry | undefined)[]): (Entry | undefined)[] {
     return found.map((each) => each && this.entry(each))
   }

@@ -7,7 +7,7 @@ import { ask, UnreachedError } from './unary-call.ts'
 
 export type { ArchiveStatus }
 
-/** The cluster to ask, and how. */
+/** The cluster to call, and how to connect to it. */
 interface OperatorOptions {
   readonly endpoints: readonly string[]
   readonly timeoutMs: number
@@ -15,17 +15,20 @@ interface OperatorOptions {
   readonly login?: Login | undefined
 }
 
-/** Starts, changes or stops the archive. Rejects like `ask`. */
+/** Starts, reconfigures or stops the archive. Rejects like `unaryCall`. */
 export function setArchive(request: SetArchiveRequest, options: OperatorOptions): Promise<ArchiveStatus> {
   return askAsOperator(setArchiveMethod, request, options)
 }
 
-/** Makes a cluster follow another one, or promotes it. Rejects like `ask`. */
+/** Makes a cluster a standby of another one, or promotes it. Rejects like `unaryCall`. */
 export function askFollow(request: FollowRequest, options: OperatorOptions): Promise<FollowResponse> {
   return askAsOperator(followMethod, request, options)
 }
 
-/** Calls a method for operators. Tries each endpoint, as only the node on this machine may allow it. Rejects like `ask`. */
+/**
+ * Calls an operator method. Tries every endpoint, because the local node may be the only one that allows it. Rejects
+ * like `unaryCall`.
+ */
 async function askAsOperator<Request, Response>(
   method: UnaryMethod<Request, Response>,
   request: Request,

@@ -2,15 +2,16 @@ import { isUtf8 } from 'node:buffer'
 import { types } from 'node:util'
 import { BalsaError } from '../errors.ts'
 
-/** Keys in messages are cut after this many characters, or bytes if shown in hexadecimal. */
+/** Keys in messages are truncated to this many characters, or bytes if shown in hexadecimal. */
 const SHOWN = 48
 
 /**
- * Makes the promise of a call. If it rejects, the error names the call and has the caller in its stack trace.
+ * Creates the promise for a call. If it rejects, the error names the call and includes the caller in its stack trace.
  *
- * @param method the name of the client's method
- * @param subject the key, the keys of a read, the pairs of a putMany, or a revision. Not checked yet, so of any type
- * @param begin starts the call. Throws a BalsaError if the arguments are wrong.
+ * @param method the client method's name
+ * @param subject the key, the keys of a read, the pairs of a putMany, or a revision. Not validated yet, so it can be
+ *   anything
+ * @param start starts the call. Throws a BalsaError if the arguments are invalid.
  */
 export function promiseOf<Result>(
   method: string,
@@ -23,7 +24,7 @@ export function promiseOf<Result>(
     } catch (error) {
       if (!(error instanceof BalsaError)) throw error
       name(error, method, subject)
-      // Leave this function out of the stack trace, so that the caller comes first.
+      // Omit this function from the stack trace, so that the caller comes first.
       Error.captureStackTrace(error, promiseOf)
       reject(error)
     }
@@ -31,20 +32,20 @@ export function promiseOf<Result>(
 }
 
 /**
- * Rejects with the error of a call. The error was made in the callback of an answer or a timer, far from the caller.
- * Recording the caller's stack with each call would cost more than the call itself. But V8 knows who awaits a promise:
- * a stack trace taken in an async function continues with the functions that await it.
+ * Rejects with a call's error. The error was created in a response or timer callback, so its stack does not include
+ * the caller. Capturing the caller's stack on every call would cost more than the call itself. But V8 tracks who
+ * awaits a promise: a stack trace captured in an async function continues with the functions that await it.
  */
 async function rejection(error: Error, method: string, subject: unknown): Promise<never> {
-  // A bug in this program is easier to find from where the error was made.
+  // For an internal bug, the original stack is more useful.
   if (!(error instanceof BalsaError)) throw error
-  // The call's promise awaits this one only after two microtasks.
+  // It takes two microtasks for the call's promise to start awaiting this one.
   await Promise.resolve()
   await Promise.resolve()
   const { stack } = error
   name(error, method, subject)
   Error.captureStackTrace(error, rejection)
-  // If nobody awaits the call, keep the stack of the place where the error was made.
+  // If nothing awaits the call, keep the original stack.
   if (!error.stack?.includes('\n    at ')) error.stack = stack ?? ''
   throw error
 }
@@ -62,7 +63,7 @@ function subjectOf(subject: unknown): string {
   return others.length === 0 ? key : `${key} and ${others.length} more`
 }
 
-/** A key, shortened and printable, after a space. Empty if it is not a key. */
+/** Formats a key for a message: truncated, printable, and with a leading space. Empty if it is not a key. */
 function keyText(key: unknown): string {
   if (typeof key === 'string') return ` ${quoted(key)}`
   if (!types.isUint8Array(key)) return ''
@@ -72,7 +73,7 @@ function keyText(key: unknown): string {
 
 function quoted(text: string): string {
   const short = [...text.slice(0, 2 * SHOWN)].slice(0, SHOWN).join('')
-  // JSON does not escape characters that control a terminal or are invisible.
+  // JSON does not escape all terminal control characters and invisible characters.
   return JSON.stringify(short.length < text.length ? `${short}…` : text).replace(
     /[\p{C}\u2028\u2029]/gu,
     (character) => `\\u{${character.codePointAt(0)!.toString(16)}}`,

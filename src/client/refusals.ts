@@ -5,8 +5,8 @@ import { status } from '../rpc/status.ts'
 import type { Addresses } from './dispatch/endpoints.ts'
 
 /**
- * The error of a call or stream that would end in the same way again: a proxy refuses it, or no node is there at all. Undefined if another
- * try may succeed.
+ * Returns the error for a call or stream that would fail the same way again, because a proxy refuses it or the
+ * endpoint is not a Balsa node. Returns undefined if a retry may succeed.
  */
 export function refusalOf(endpoint: string, { code, details }: StreamStatus): BalsaError | undefined {
   switch (code) {
@@ -22,19 +22,22 @@ export function refusalOf(endpoint: string, { code, details }: StreamStatus): Ba
 }
 
 /**
- * Once a node has answered this client, refusals count only after this time, in milliseconds. A proxy that starts anew may answer for a
- * moment as if it knew no node.
+ * Once a node has responded to this client, refusals become final only after this many milliseconds. A restarting
+ * proxy may briefly respond as if it had no backend.
  */
 const PATIENCE_MS = 10_000
 
-/** After a time without attempts, in milliseconds, nobody knows whether the refusals went on. A silent node is given up earlier. */
+/**
+ * After this many milliseconds without an attempt, earlier refusals are out of date. A silent node times out sooner
+ * than this.
+ */
 const IDLE_MS = 60_000
 
-/** Tells when it is pointless to try again, because all addresses that the program was given refuse. */
+/** Detects when retrying is pointless because all configured addresses refuse the client. */
 export class Refusals {
   readonly #addresses: Addresses
   readonly #clock: Clock
-  /** The addresses that refused when last tried. */
+  /** The addresses that refused the last attempt. */
   readonly #refusals = new Map<string, BalsaError>()
   #since = 0
   #triedAt = 0
@@ -44,19 +47,23 @@ export class Refusals {
     this.#clock = clock
   }
 
-  /** One of the refusals. It says more than that other addresses cannot be reached. */
+  /** Any one of the refusals, which is more informative than other addresses being unreachable. */
   get any(): BalsaError | undefined {
     const [first] = this.#refusals.values()
     return first
   }
 
-  /** A node has answered. */
+  /** Clears the refusals, because a node has responded. */
   end(): void {
     this.#refusals.clear()
     this.#addresses.haveServed = true
   }
 
-  /** An attempt at an address has failed. @param error undefined if the address did not say why */
+  /**
+   * Records a failed attempt.
+   *
+   * @param error undefined if the reason is unknown
+   */
   add(endpoint: string, error: Error | undefined): void {
     const now = this.#clock.now()
     if (now - this.#triedAt > IDLE_MS) this.#refusals.clear()
@@ -69,7 +76,10 @@ export class Refusals {
     this.#refusals.set(endpoint, error)
   }
 
-  /** The error of those who wait, if another round is pointless. Ask after a round: addresses that nodes have told may still lead to one. */
+  /**
+   * The error to fail pending calls with, if another round is pointless. Check it only after a full round, because a
+   * discovered address may still reach a node.
+   */
   get final(): BalsaError | undefined {
     const { given, haveServed } = this.#addresses
     const patienceMs = haveServed ? PATIENCE_MS : 0

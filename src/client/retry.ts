@@ -1,20 +1,23 @@
 import { CompactedError, TimeoutError, UnavailableError } from '../errors.ts'
 
-/** The first and the longest pause between tries, in milliseconds. */
+/** The initial and maximum delay between attempts, in milliseconds. */
 const FIRST_MS = 20
 const LONGEST_MS = 500
 
-/** Pauses that double each time. The jitter keeps clients that failed together from returning together. */
+/** Exponential backoff. Jitter keeps clients that failed together from retrying together. */
 export class Backoff {
   readonly #random: () => number
   #tries = 0
 
-  /** @param random in [0, 1). */
+  /** @param random returns a number in [0, 1) */
   constructor(random: () => number) {
     this.#random = random
   }
 
-  /** Returns the next pause in milliseconds: a random time between half of the doubled pause and all of it. */
+  /**
+   * Returns the next delay in milliseconds: a random value between 50% and 100% of a base delay that doubles each
+   * time.
+   */
   next(): number {
     const whole = Math.min(FIRST_MS * 2 ** this.#tries, LONGEST_MS)
     if (whole < LONGEST_MS) this.#tries++
@@ -27,17 +30,17 @@ export class Backoff {
 }
 
 /**
- * Reads the present until that succeeds, however long the cluster is in trouble. Each try lasts until its own deadline, so no pause is
- * needed between them. Rejects with errors that another try would not change.
+ * Retries a read of the current state until it succeeds, however long the cluster is unavailable. Each attempt runs
+ * until its own deadline, so no backoff is needed. Rejects with any non-transient error.
  *
- * @param patience once it is aborted, there is no further try
+ * @param stopSignal stops further attempts once it is aborted
  */
 export async function throughTrouble<T>(read: () => Promise<T>, patience?: AbortSignal): Promise<T> {
   for (;;) {
     try {
       return await read()
     } catch (error) {
-      // The revision of a scan may be compacted between two pages. The next scan has a newer one.
+      // A scan's revision may be compacted between two pages. The next scan uses a newer one.
       const isTrouble =
         error instanceof TimeoutError || error instanceof UnavailableError || error instanceof CompactedError
       if (!isTrouble || patience?.aborted) throw error

@@ -17,8 +17,9 @@ import { operationOf, unfit } from './transaction.ts'
 type OperationOf<Type extends Operation['type']> = Extract<Operation, { readonly type: Type }>
 
 /**
- * Gives the keys of a cas or putMany a time to live, by sending it as a transaction, whose steps older nodes refuse. They would pass
- * over a new field of the plain operations, and keep the keys for ever. Other calls stay as they are: a put has its own field.
+ * Gives the keys of a cas or putMany a TTL by sending it as a transaction, whose steps older nodes reject. They would
+ * ignore a new field on the plain operations and keep the keys forever. Other calls are unchanged: a put has its own
+ * field.
  */
 export function withTtl(
   body: CallBody,
@@ -61,7 +62,7 @@ function casWithTtl(
   }
 }
 
-/** Turns the answer to `casWithTtl` into the answer to a compare-and-swap; undefined if it does not fit. */
+/** Converts the response to `casWithTtl` into a compare-and-swap result. Returns undefined if it does not match. */
 function asCasResult(result: CommandResult): CommandResult | undefined {
   try {
     const [step] = stepResultsOf(result.results) as readonly StepResult[]

@@ -1,33 +1,35 @@
 import type { Clock } from '../../clock.ts'
 import type { Holding } from '../../wire/fast-writes.ts'
 
-/** The share of the time that copies must save. Without them, a write takes two round trips instead of one. */
+/**
+ * The minimum fraction of latency that copies must save. Without them, a write takes two round trips instead of one.
+ */
 const ENOUGH = 0.25
 
-/** The weight of one write in the average. */
+/** The weight of one sample in the moving average. */
 const WEIGHT = 1 / 16
 
-/** While copies save too little, one write in this time is copied to find out if that has changed. In milliseconds. */
+/** While copies save too little, one write per interval is still copied to detect a change. In milliseconds. */
 const PAUSE_MS = 100
 
-/** A write that has no answer after this time in milliseconds says nothing. */
+/** A sample is discarded if its write has no response after this many milliseconds. */
 const FULL_MS = 2000
 
 /**
- * Measures how much sooner fast writes are done because of the copies that followers get.
+ * Measures how much latency fast writes save by sending copies to the followers.
  *
- * Between data centres that is almost half of the time. But nodes side by side wait for disks and processors rather than
- * for the network, and copies are more work for these. Then they cost a third of the throughput and save next to nothing.
- * So they are sent only while they save enough.
+ * Between data centers, they save almost half. But nodes that are close together are limited by disk and CPU rather
+ * than the network, and copies add load to both. There they cost a third of the throughput and save almost nothing,
+ * so copies are sent only while they save enough.
  */
 export class CopyBenefit {
   readonly #clock: Clock
   #average = 2 * ENOUGH
-  /** One write at a time is measured; 0 if none is. */
+  /** The id of the write being sampled (one at a time), or 0. */
   #measured = 0
   #sentAt = 0
   #doneAt = 0
-  /** The next write may be measured from then on. */
+  /** The earliest time for the next sample. */
   #nextAt = -Infinity
   #isFull = false
 
@@ -41,12 +43,12 @@ export class CopyBenefit {
     return this.#average >= ENOUGH || this.#clock.now() >= this.#nextAt
   }
 
-  /** Nodes that are low on disk space refuse writes. Copies would only make it uncertain what becomes of them. */
+  /** Nodes that are low on disk space refuse writes. Copies would only make their outcome unknown. */
   setDiskFull(isFull: boolean): void {
     this.#isFull = isFull
   }
 
-  /** Copies of a write were sent. */
+  /** Records that copies of a write were sent. */
   sent(id: number): void {
     const now = this.#clock.now()
     if (now < this.#nextAt) return
@@ -56,12 +58,12 @@ export class CopyBenefit {
     this.#nextAt = now + FULL_MS
   }
 
-  /** Enough nodes hold a write. */
+  /** Records that enough nodes hold a write. */
   done(id: number): void {
     if (id === this.#measured) this.#doneAt = this.#clock.now()
   }
 
-  /** The leader's answer to a write has arrived, which would have come without copies, too. */
+  /** Records the leader's response to a write, which is when it would have completed without copies. */
   responded(id: number): void {
     if (id !== this.#measured) return
     const now = this.#clock.now()
@@ -73,25 +75,30 @@ export class CopyBenefit {
 }
 
 /**
- * Counts the nodes that hold a fast write. It is done once enough of them hold it in one term and one configuration, and the
- * leader is among them: only the leader knows that it cannot be refused when it is applied. They must also go by the same rights,
- * because a node that does not know of a user yet would hold the write of nobody.
+ * Counts the nodes that hold a fast write. The write is complete once enough of them hold it in the same term and
+ * configuration, including the leader: only the leader knows that it cannot be refused when applied. They must also
+ * have the same access control state, because a node that does not know a user yet would hold the write without its
+ * user.
  */
 export class Tally {
   #term = 0
   #configuration = 0
   #rights = 0
   #holders = 0
-  /** The number of nodes that the leader demands; 0 until it holds the write. */
+  /** The number of nodes that the leader requires; 0 until the leader holds the write. */
   #quorum = 0
   #isRenamed = false
 
-  /** The write got another session. What the nodes hold is of the old one, and nobody would apply it. */
+  /**
+   * Called when the write moves to a new session. The copies belong to the old session and would never be applied.
+   */
   invalidate(): void {
     this.#isRenamed = true
   }
 
-  /** A node holds the write. Each node may be counted once. Returns true if the write is done. */
+  /**
+   * Records that a node holds the write. Each node must be counted only once. Returns true if the write is complete.
+   */
   add({ term, configuration, rights, quorum }: Holding): boolean {
     if (this.#isRenamed) return false
     const isNewer = term > this.#term || (term === this.#term && configuration > this.#configuration)
@@ -103,7 +110,7 @@ export class Tally {
       this.#quorum = 0
     } else if (term < this.#term || configuration < this.#configuration || rights !== this.#rights)
       return false
-    // The leader may say so again, if the request was sent to it twice.
+    // The leader may report twice if the request was sent to it twice.
     if (quorum > 0 && this.#quorum > 0) return false
     if (quorum > 0) this.#quorum = quorum
     this.#holders++

@@ -7,35 +7,42 @@ import type { ServerHello } from '../../wire/frames.ts'
 import type { Connector } from '../runtime.ts'
 import { NodeStream } from './node-stream.ts'
 
-/** Calls fail once only other clusters have answered for this long, in milliseconds. Until then, the right nodes may be restarting. */
+/**
+ * Calls fail once only other clusters have responded for this many milliseconds. Until then, the right nodes may just
+ * be restarting.
+ */
 const MISLED_MS = 500
 
-/** An address counts as one of another cluster for this long after a node has said so, in milliseconds. */
+/** How long to remember that an address belongs to another cluster, in milliseconds. */
 const MEMORY_MS = 2000
 
 /**
- * The cluster that a client follows, with all its streams. Its sessions, leases and revisions mean nothing in any other.
+ * The cluster that a client and all its streams follow. Its sessions, leases and revisions are meaningless in any
+ * other cluster.
  *
- * A restored cluster names those that it continues. If the followed one is among them, the client moves on, and never goes
- * back: nodes of the old cluster may still run, with old data.
+ * A restored cluster lists its ancestors. If the followed cluster is among them, the client switches to the restored
+ * one and never switches back: nodes of the old cluster may still be running with old data.
  */
 export class FollowedCluster {
   readonly #given: readonly string[]
   readonly #clock: Clock
   #ids: ClusterIds = { clusterId: NO_BYTES, ancestors: [] }
   readonly #restored: ((why: RestoredError) => void)[] = []
-  /** The addresses that lead to other clusters, and when that was last seen. Empty once a node of the right one answers. */
+  /**
+   * Addresses that belong to other clusters, and when each was last seen. Cleared when a node of the right cluster
+   * responds.
+   */
   readonly #strangers = new Map<string, number>()
-  /** The time since which only other clusters have answered. */
+  /** Since when only other clusters have responded. */
   #misledSince = 0
 
-  /** @param given the addresses that the program was given */
+  /** @param configured the addresses that the client was configured with */
   constructor(given: readonly string[], clock: Clock) {
     this.#given = given
     this.#clock = clock
   }
 
-  /** Empty until the client relies on a node. */
+  /** Empty until the client first relies on a node. */
   get id(): Uint8Array {
     return this.#ids.clusterId
   }
@@ -44,14 +51,14 @@ export class FollowedCluster {
     return this.#ids
   }
 
-  /** Calls `listener` whenever the client moves on to a cluster that continues the old one. */
+  /** Calls `listener` whenever the client switches to a restored cluster. */
   onRestored(listener: (why: RestoredError) => void): void {
     this.#restored.push(listener)
   }
 
   /**
-   * The client is about to rely on a node of this cluster. The first such node decides which cluster is followed. Returns false
-   * if that is another one.
+   * Called before the client relies on a node of `cluster`. The first such node determines which cluster is followed.
+   * Returns false if the client already follows a different one.
    */
   follow(cluster: ClusterIds): boolean {
     if (cluster === this.#ids) return true
@@ -60,14 +67,14 @@ export class FollowedCluster {
     return true
   }
 
-  /** A new member knows neither identity nor ancestors before it has the state. */
+  /** A new member does not know the identity or ancestors until it has received the state. */
   #learn(cluster: ClusterIds): void {
     if (cluster.ancestors.length >= this.#ids.ancestors.length) this.#ids = cluster
   }
 
   /**
-   * A node says to which cluster it belongs. Returns undefined if it is the right one, else why the stream to it is of no use. A
-   * WrongClusterError means that other nodes are not worth a try either.
+   * Checks the cluster that a node reports. Returns undefined if it is the followed one, or else the reason why the
+   * stream is unusable. A WrongClusterError means that other nodes are not worth trying either.
    */
   verify(endpoint: string, cluster: ClusterIds): UnavailableError | WrongClusterError | undefined {
     if (this.id.length === 0) return undefined
@@ -95,7 +102,7 @@ export class FollowedCluster {
     for (const listener of this.#restored) listener(why)
   }
 
-  /** One wrong address among others must not keep the client from waiting for the right nodes. */
+  /** A single wrong address must not stop the client from waiting for the right nodes. */
   #metStranger(endpoint: string): UnavailableError | WrongClusterError {
     const now = this.#clock.now()
     for (const [other, at] of this.#strangers) if (now - at > MEMORY_MS) this.#strangers.delete(other)
@@ -110,14 +117,15 @@ export class FollowedCluster {
   }
 }
 
-/** Milliseconds that a node has to say to which cluster it belongs. */
+/** Timeout for a node to report its cluster, in milliseconds. */
 const GREETING_MS = 1000
 
 /**
- * Finds out whether the given addresses lead to one cluster, before a new client relies on any node. Otherwise it would be chance where
- * it reads and writes. If most addresses lead to one cluster, the client follows that. If there is no such majority, its calls fail.
+ * Checks that the configured addresses belong to a single cluster before a new client relies on any node. Otherwise,
+ * reads and writes would go to an arbitrary one. If a majority of the addresses belong to one cluster, the client
+ * follows it. If there is no majority, its calls fail.
  *
- * This costs nothing where the first node that answers knows the other addresses.
+ * The check is skipped if the first node to respond knows all the other addresses.
  */
 export class FirstContact {
   readonly #cluster: FollowedCluster
@@ -134,7 +142,7 @@ export class FirstContact {
     this.#clock = clock
   }
 
-  /** True while the addresses are being asked. */
+  /** True while the addresses are being queried. */
   get isUnderWay(): boolean {
     return this.#settling !== undefined
   }
@@ -143,16 +151,17 @@ export class FirstContact {
     return !this.#isSettled && this.#cluster.id.length === 0 && this.#given.length > 1
   }
 
-  /** True if a node that has answered leaves it open to which cluster the other addresses lead. */
+  /** True if a node's hello does not establish which cluster the other addresses belong to. */
   isDue(endpoint: string, { members }: ServerHello): boolean {
     if (!this.#isOpen || members.length === 0) return false
     return this.#given.some((address) => address !== endpoint && !members.includes(address))
   }
 
   /**
-   * Resolves once it is settled. The error says that the addresses lead to several clusters; undefined if the client may go on.
+   * Resolves when the check is complete: to an error if the addresses belong to several clusters, or to undefined if
+   * the client can proceed.
    *
-   * @param first a node that has answered already
+   * @param first a node that has already responded
    */
   settle(first?: NodeStream): Promise<WrongClusterError | undefined> {
     if (!this.#isOpen) return Promise.resolve(undefined)
@@ -165,7 +174,7 @@ export class FirstContact {
     if (first !== undefined) found.set(first.target.endpoint, first.hello!)
     const asked = this.#given.filter((endpoint) => !found.has(endpoint))
     const streams: NodeStream[] = []
-    // Most addresses are enough, so that the client need not wait for one that does not answer.
+    // A majority is enough, so the client does not have to wait for an unresponsive address.
     await new Promise<void>((resolve) => {
       let missing = asked.length
       const answered = (): void => {
@@ -207,15 +216,17 @@ export class FirstContact {
   }
 }
 
-/** A cluster, and the addresses that lead to it. */
+/** A cluster and the addresses that belong to it. */
 interface Met {
   readonly ids: ClusterIds
   readonly addresses: readonly string[]
 }
 
-/** The clusters of nodes that have answered, the one with most addresses first. Those that another one continues do not count. */
+/**
+ * Groups the responding nodes by cluster, largest first. Clusters that have been superseded by a restore are omitted.
+ */
 function clustersIn(found: ReadonlyMap<string, ServerHello>, given: readonly string[]): readonly Met[] {
-  // Those with an identity first, so that they stand for their clusters.
+  // Sort nodes with an identity first, so that they represent their clusters.
   const hellos = [...found.values()].sort((one, other) => Number(!one.identity) - Number(!other.identity))
   const current = hellos.filter(
     (hello, index) =>
@@ -224,7 +235,7 @@ function clustersIn(found: ReadonlyMap<string, ServerHello>, given: readonly str
   )
   const clusters = current.map((ids): Met => {
     const own = hellos.filter((hello) => mayBeSame(hello, ids))
-    // A node that does not answer belongs to the cluster whose nodes know its address.
+    // An unresponsive node belongs to the cluster whose nodes know its address.
     const leadsTo = (address: string): boolean => {
       const hello = found.get(address)
       return hello === undefined ? own.some(({ members }) => members.includes(address)) : own.includes(hello)

@@ -7,30 +7,30 @@ import { mayBeSame } from '../../wire/kinship.ts'
 import type { FollowedCluster } from './followed-cluster.ts'
 import { NodeStream, type NodeStreamEvents } from './node-stream.ts'
 
-/** Milliseconds that a node has to say hello. */
+/** Timeout for a node's hello, in milliseconds. */
 const PATIENCE_MS = 4000
 
-/** The pauses before a node is dialled again, at first and at most, in milliseconds. They double. */
+/** The initial and maximum delay before redialing a node, in milliseconds. It doubles each time. */
 const FIRST_PAUSE_MS = 100
 const LONGEST_PAUSE_MS = 30_000
 
-/** Milliseconds for which an address is left alone that leads to a node with another stream, or of another cluster. */
+/** How long to skip an address whose node already has a stream or belongs to another cluster, in milliseconds. */
 const USELESS_MS = 60_000
 
-/** An address that is not dialled for now. */
+/** An address that is temporarily not dialed. */
 interface Rest {
   readonly until: number
   readonly pauseMs: number
 }
 
 export interface MemberEvents extends Pick<NodeStreamEvents, 'responded' | 'held'> {
-  /** The stream has closed, or owes a response and has gone quiet. */
+  /** The stream has closed, or has gone quiet with a response outstanding. */
   failed(stream: NodeStream): void
 }
 
 /**
- * A stream to each member, for the copies of fast writes and for reads that need not go to the leader. They are opened when the
- * first such call is made. A copy gets lost if its node cannot be reached. Then the write takes as long as any other.
+ * One stream to each member, for fast write copies and for reads that do not need the leader. The streams are opened
+ * on the first such call. If a node is unreachable, its copy is dropped, and the write takes as long as a normal one.
  */
 export class MemberStreams implements NodeStreamEvents {
   readonly #cluster: FollowedCluster
@@ -38,7 +38,7 @@ export class MemberStreams implements NodeStreamEvents {
   readonly #connector: Connector
   readonly #clock: Clock
   readonly #events: MemberEvents
-  /** By address. */
+  /** Keyed by address. */
   readonly #streams = new Map<string, NodeStream>()
   readonly #rests = new Map<string, Rest>()
   #closed = false
@@ -57,16 +57,16 @@ export class MemberStreams implements NodeStreamEvents {
     this.#events = events
   }
 
-  /** Includes those that have not said hello yet. */
+  /** Includes streams that have not received a hello yet. */
   get streams(): Iterable<NodeStream> {
     return this.#streams.values()
   }
 
   /**
-   * Sends a copy of a write to each node but the leader. Returns false if none of them is connected.
+   * Sends a copy of a write to every node except the leader. Returns false if none of them is connected.
    *
+   * @param size the request size in bytes
    * @param leader the stream to the leader
-   * @param size that of the request, in bytes
    */
   copy(id: number, command: Uint8Array, size: number, leader: NodeStream): boolean {
     const { leader: hint } = leader.hello!
@@ -81,12 +81,12 @@ export class MemberStreams implements NodeStreamEvents {
     return isSent
   }
 
-  /** Sends the requests that were collected. */
+  /** Sends the buffered requests. */
   flush(): void {
     for (const stream of this.#streams.values()) stream.flush()
   }
 
-  /** Opens the streams that are missing. */
+  /** Opens any missing streams. */
   open(): void {
     if (this.#closed) return
     for (const endpoint of [...this.#addresses.given, ...this.#addresses.told]) {
@@ -95,7 +95,7 @@ export class MemberStreams implements NodeStreamEvents {
     }
   }
 
-  /** Drops all streams, because another cluster has taken the place of theirs. */
+  /** Drops all streams, because a restored cluster has replaced theirs. */
   startAnew(): void {
     for (const stream of this.#streams.values()) stream.close()
     this.#streams.clear()
@@ -107,13 +107,13 @@ export class MemberStreams implements NodeStreamEvents {
     this.startAnew()
   }
 
-  // ---- events of the streams ----
+  // ---- stream events ----
 
   greeted(stream: NodeStream): void {
     const { endpoint } = stream.target
     const { nodeId } = stream.hello!
     const isStrange = this.#cluster.verify(endpoint, stream.hello!) !== undefined
-    // The client may have moved on to the node's cluster just now, and dropped this stream with the others.
+    // The client may have just switched to this node's cluster, dropping this stream with the others.
     if (this.#streams.get(endpoint) !== stream) return
     const isKnown = [...this.#streams.values()].some(
       (other) => other !== stream && other.hello?.nodeId === nodeId,

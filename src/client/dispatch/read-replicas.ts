@@ -6,19 +6,19 @@ import type { FollowedCluster } from './followed-cluster.ts'
 import type { MemberStreams } from './member-streams.ts'
 import { type NodeStream, PING } from './node-stream.ts'
 
-/** A member that failed a read gets no other for this long, in milliseconds. A silent stream is closed before that. */
+/** How long to avoid a member that failed a read, in milliseconds. A silent stream is closed before this expires. */
 const AVOID_MS = 3000
 
-/** The interval of round-trip measurements while the client reads, in milliseconds. */
+/** The interval between round-trip measurements while the client is reading, in milliseconds. */
 const PROBE_MS = 2000
 
-/** The round-trip time is the lowest of this many measurements, because a ping may wait behind a large response. */
+/** The round-trip time is the minimum of this many samples, because a ping may be queued behind a large response. */
 const SAMPLES = 3
 
-/** The id of a ping. Those of calls begin at 1. */
+/** The request id of a ping. Call ids start at 1. */
 const PING_ID = 0
 
-/** Errors that are about the request, and say nothing against the member. */
+/** Errors caused by the request, which do not count against the member. */
 const REQUEST_ERRORS: ReadonlySet<ErrorDetail['code']> = new Set([
   'INVALID_ARGUMENT',
   'COMPACTED',
@@ -32,18 +32,18 @@ interface RoundTrips {
   isPending: boolean
 }
 
-/** Chooses the member for each read of a client with `readFrom: 'any'` or `'nearest'`. It has no timer: reads drive it. */
+/** Chooses the member for each read with `readFrom: 'any'` or `'nearest'`. Driven by reads; it has no timer. */
 export class ReadReplicas {
   readonly #policy: 'any' | 'nearest'
   readonly #members: MemberStreams
   readonly #cluster: FollowedCluster
   readonly #clock: Clock
-  /** By node id, so that a new connection does not end it. */
+  /** Keyed by node id, so that reconnecting does not reset it. */
   readonly #avoidedUntil = new Map<string, number>()
   readonly #roundTrips = new WeakMap<NodeStream, RoundTrips>()
   #turn: number
 
-  /** @param random in [0, 1): keeps clients from all beginning with the same member */
+  /** @param random returns a number in [0, 1), used so that clients do not all start with the same member */
   constructor(
     policy: 'any' | 'nearest',
     members: MemberStreams,
@@ -59,12 +59,14 @@ export class ReadReplicas {
   }
 
   /**
-   * The streams that share the next reads; at least one. Also opens missing streams, and sends the pings that are due.
+   * Returns the streams to spread the next reads over (at least one). Also opens missing streams and sends any pings
+   * that are due.
    *
-   * @param main the stream in use for all other calls. It stands for the leader, and takes the reads that no member can.
+   * @param main the stream used for all other calls. It represents the leader, and takes the reads that no member can
+   *   serve.
    */
   candidates(main: NodeStream): readonly NodeStream[] {
-    // The fallback must be the leader: another node may not have the revision of a scan that began elsewhere.
+    // The fallback must be the leader: another node may not have the revision of a scan that started elsewhere.
     if (!main.serving) return [main]
     this.#members.open()
     const now = this.#clock.now()
@@ -79,18 +81,22 @@ export class ReadReplicas {
     return candidates[this.#turn++ % candidates.length]!
   }
 
-  /** False if the node has turned out to belong to another cluster since it first said hello. */
+  /** False if the node has turned out to belong to another cluster since its first hello. */
   isMember({ hello }: NodeStream): boolean {
     return hello !== undefined && kinshipOf(hello, this.#cluster.ids) === 'same'
   }
 
-  /** A member did not serve a read. @param refusal its response, if it sent an error */
+  /**
+   * Records that a member failed to serve a read.
+   *
+   * @param refusal its error response, if any
+   */
   failed({ hello }: NodeStream, refusal?: ErrorDetail): void {
     if (hello === undefined || (refusal !== undefined && REQUEST_ERRORS.has(refusal.code))) return
     this.#avoidedUntil.set(hello.nodeId, this.#clock.now() + AVOID_MS)
   }
 
-  /** The response to a ping may be among these. */
+  /** Looks for a ping response among the holdings. */
   held(stream: NodeStream, holdings: readonly Holdings[]): void {
     const trips = this.#roundTrips.get(stream)
     if (!trips?.isPending || !holdings.some(({ notHeld }) => notHeld.includes(PING_ID))) return
@@ -98,7 +104,10 @@ export class ReadReplicas {
     if (trips.samplesMs.push(this.#clock.now() - trips.sentAt) > SAMPLES) trips.samplesMs.shift()
   }
 
-  /** A member that knows no leader would refuse linearizable reads, and its stale ones would only get older. */
+  /**
+   * A member without a leader would refuse linearizable reads, and its stale reads would fall further and further
+   * behind.
+   */
   #isUsable(stream: NodeStream, now: number): boolean {
     const { hello } = stream
     if (hello?.leader === undefined || stream.congested || !this.isMember(stream)) return false
@@ -115,7 +124,7 @@ export class ReadReplicas {
     return nearest
   }
 
-  /** Infinity until the first ping has returned. Sends the next one if it is due. */
+  /** Returns Infinity until the first ping has returned. Sends the next ping if one is due. */
   #roundTripMs(stream: NodeStream, now: number): number {
     let trips = this.#roundTrips.get(stream)
     if (trips === undefined)

@@ -4,15 +4,15 @@ import type { ServerResponse } from '../../wire/frames.ts'
 import type { NodeStream } from './node-stream.ts'
 import type { Verdict } from './calls.ts'
 
-/** A request that has not been answered. */
+/** A request awaiting its response. */
 interface Request {
   readonly id: number
   readonly stream: NodeStream
 }
 
 /**
- * The session of a client's writes. It is opened before the first one, and again after it has expired. It survives reconnects and
- * changes of leader.
+ * Holds the session for a client's writes. It is opened before the first write and reopened after it expires. It
+ * survives reconnects and leader changes.
  */
 export class SessionHolder {
   #current: ClientSession | undefined
@@ -23,19 +23,19 @@ export class SessionHolder {
     return this.#current
   }
 
-  /** Asks for a session, unless that is under way. */
+  /** Requests a session, unless a request is already in flight. */
   open(id: number, stream: NodeStream): void {
     if (this.#opening !== undefined) return
     this.#opening = { id, stream }
     stream.add({ id, body: { type: 'openSession', ttlMs: 0 } }, 0)
   }
 
-  /** The cluster does not know the session any more. */
+  /** Forgets a session that the cluster no longer knows. */
   expired(): void {
     this.#current = undefined
   }
 
-  /** Ends the session. Best effort, because one that is not closed expires by itself. Returns false if there is none. */
+  /** Closes the session, on a best-effort basis since it would expire anyway. Returns false if there is none. */
   close(id: number, stream: NodeStream, done: () => void): boolean {
     if (this.#current === undefined) return false
     this.#closing = { id, stream, done }
@@ -44,20 +44,23 @@ export class SessionHolder {
     return true
   }
 
-  /** Drops everything, because the client has moved on to another cluster. */
+  /** Drops all state, because the client has switched to a restored cluster. */
   startAnew(): void {
     this.#current = undefined
     this.#opening = undefined
     this.#closing?.done()
   }
 
-  /** Requests sent on this stream will not be answered. */
+  /** Called when requests sent on this stream will get no response. */
   lost(stream: NodeStream): void {
     if (this.#opening?.stream === stream) this.#opening = undefined
     if (this.#closing?.stream === stream) this.#closing.done()
   }
 
-  /** Takes an answer, if it is to a request of its own. Returns the reason why the cluster opens no session, if that will not change. */
+  /**
+   * Handles a response if it is to a session request. Returns the error if the cluster refuses to open a session and
+   * retrying would not help.
+   */
   handleResponse({ id, body }: ServerResponse, verdict: Verdict): ErrorDetail | undefined {
     if (id === this.#closing?.id) this.#closing.done()
     if (id !== this.#opening?.id) return undefined
@@ -74,44 +77,44 @@ export class SessionHolder {
 }
 
 /**
- * The client's side of a session (dissertation §6.3). Numbers the writes and tracks the lowest sequence that still
- * awaits its answer. At most `WINDOW` sequences lie between that one and the newest, which bounds the answers that the
- * store must keep for the session.
+ * The client side of a session (dissertation §6.3). Numbers the writes and tracks the lowest unacknowledged sequence
+ * number. At most `WINDOW` sequence numbers lie between that one and the newest, which bounds the number of responses
+ * that the cluster must keep for the session.
  */
 export class ClientSession {
-  /** Half the number of answers that nodes keep by default. A power of two. */
+  /** Half the number of responses that nodes keep by default. A power of two. */
   static readonly WINDOW = 2048
 
   readonly id: number
-  /** True once a write of this session has succeeded. */
+  /** True once a write in this session has succeeded. */
   used = false
   #next = 1
   #firstUnacked = 1
-  /** 1 for each sequence in the window that awaits its answer. */
+  /** 1 for each sequence number in the window that is awaiting its response. */
   readonly #awaited = new Uint8Array(ClientSession.WINDOW)
 
   constructor(id: number) {
     this.id = id
   }
 
-  /** The lowest sequence that awaits its answer. If there is none, the next one to be assigned. */
+  /** The lowest sequence number awaiting its response or, if there is none, the next one to be assigned. */
   get firstUnacked(): number {
     return this.#firstUnacked
   }
 
-  /** True while no further write can be numbered. */
+  /** True while the window has no room for another write. */
   get full(): boolean {
     return this.#next - this.#firstUnacked >= ClientSession.WINDOW
   }
 
-  /** Returns the sequence for the next write. Must not be called while the session is full. */
+  /** Assigns the sequence number for the next write. Must not be called while the session is full. */
   take(): number {
     const sequence = this.#next++
     this.#awaited[sequence % ClientSession.WINDOW] = 1
     return sequence
   }
 
-  /** Records that a sequence was answered, or that nobody waits for it any more. */
+  /** Records that a write has received its response or was abandoned. */
   settle(sequence: number): void {
     this.#awaited[sequence % ClientSession.WINDOW] = 0
     while (

@@ -5,32 +5,32 @@ import type { Reporter } from './reporter.ts'
 export interface ConnectedLeader {
   readonly id: string
   readonly term: number
-  /** The address that the client dialled: the leader's own, or that of a node or proxy that forwards to it. */
+  /** The address that the client dialed: the leader's own, or that of a node or proxy that forwards to it. */
   readonly endpoint: string
 }
 
-/** The events of a client. `connect` and `disconnect` alternate. */
+/** Events emitted by a client. `connect` and `disconnect` alternate. */
 export interface ClientEvents {
-  /** The client has reached the leader. */
+  /** The client has connected to the leader. */
   connect: [leader: ConnectedLeader]
-  /** The client has lost the leader, or was closed. */
+  /** The client has lost its connection to the leader, or was closed. */
   disconnect: [reason: Error]
-  /** The client has reached its first leader, or that of another term. */
+  /** The client has connected to its first leader, or to the leader of a new term. */
   leader: [leader: ConnectedLeader]
 }
 
 const EVENTS: readonly string[] = ['connect', 'disconnect', 'leader'] satisfies (keyof ClientEvents)[]
 
-/** Turns the changes of a client's connection into events and log lines. */
+/** Turns connection state changes into events and log messages. */
 export class ConnectionState {
-  /** Only those with listeners, so that a namespace without any can be garbage collected. */
+  /** Only emitters with listeners, so that a namespace without any can be garbage collected. */
   readonly #emitters = new Set<EventEmitter>()
   readonly #listened: () => void
   readonly #reporter: Reporter
   #connected = false
   #leader: ConnectedLeader | undefined
 
-  /** @param listened called when a listener is added */
+  /** @param onListenerAdded called when a listener is added for a client event */
   constructor(reporter: Reporter, listened: () => void) {
     this.#listened = listened
     this.#reporter = reporter
@@ -40,7 +40,7 @@ export class ConnectionState {
     return this.#connected
   }
 
-  /** Makes the client, or one of its namespaces, emit the events. */
+  /** Makes a client or one of its namespaces emit these events. */
   attach(emitter: EventEmitter): void {
     emitter.on('newListener', (event: string) => {
       if (!EVENTS.includes(event)) return
@@ -72,7 +72,7 @@ export class ConnectionState {
     this.#reporter.log(level, { endpoint: this.#leader?.endpoint, reason: reason.message }, 'disconnected')
   }
 
-  /** Waits a microtask: a listener may use or close the client, which is still changing streams. */
+  /** Deferred by a microtask: a listener may use or close the client, which is still switching streams. */
   #emit<Event extends keyof ClientEvents>(event: Event, ...values: ClientEvents[Event]): void {
     queueMicrotask(() => {
       for (const emitter of [...this.#emitters]) this.#reporter.emit(emitter, event, ...values)

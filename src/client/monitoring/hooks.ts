@@ -5,17 +5,17 @@ import type { Reporter } from './reporter.ts'
 
 export type { TraceContext }
 
-/** A call to the cluster, with all its attempts. */
+/** A call to the cluster, including all its attempts. */
 export interface StartedCall {
-  /** Mostly the name of the method, such as `put`. All names are in docs/client-monitoring.md. */
+  /** Usually the method name, such as `put`. See docs/client-monitoring.md for the full list. */
   readonly name: string
 }
 
-/** The same object once the call has ended. */
+/** The same object as the `StartedCall`, after the call has ended. */
 export interface EndedCall extends StartedCall {
   /** Includes the time spent waiting for a leader. */
   readonly durationMs: number
-  /** The number of times that the request was sent: 0 if it never was. */
+  /** How many times the request was sent; 0 if it never was. */
   readonly attempts: number
   readonly outcome: 'OK' | ErrorCode
   readonly error: BalsaError | undefined
@@ -23,15 +23,15 @@ export interface EndedCall extends StartedCall {
   readonly endpoint: string | undefined
 }
 
-/** Observes each call of a client. A hook that throws or rejects does not affect the call. */
+/** Hooks that observe each call. A hook that throws or rejects does not affect the call. */
 export interface CallHooks {
-  /** Runs in the caller's async context. A trace context that it returns is sent with each attempt. */
+  /** Runs in the caller's async context. If it returns a trace context, that is sent with each attempt. */
   onStart?(call: StartedCall): TraceContext | undefined | void
-  /** Runs before the caller continues. */
+  /** Runs before the caller resumes. */
   onEnd?(call: EndedCall): unknown
 }
 
-/** Returns the option `hooks` as a list. Throws InvalidArgumentError. */
+/** Validates the `hooks` option and returns it as an array. Throws InvalidArgumentError. */
 export function checkHooks(given: CallHooks | readonly CallHooks[] = []): readonly CallHooks[] {
   const all = [given].flat()
   for (const hooks of all) {
@@ -44,7 +44,7 @@ export function checkHooks(given: CallHooks | readonly CallHooks[] = []): readon
   return all
 }
 
-/** Tells the hooks of one call. A client without hooks makes none of these. */
+/** Reports one call to the hooks. Not created if the client has no hooks. */
 export class Observation {
   /** From the first hook that returned one. */
   readonly trace: TraceContext | undefined
@@ -68,13 +68,13 @@ export class Observation {
     }
   }
 
-  /** Counts an attempt. It has no endpoint if it goes to all nodes. */
+  /** Counts an attempt. `endpoint` is undefined if it goes to all nodes. */
   sent(endpoint: string | undefined): void {
     this.#attempts++
     this.#endpoint = endpoint
   }
 
-  /** Ends when the promise settles. For calls that do not go through the dispatcher. */
+  /** Ends the observation when the promise settles. For calls that bypass the dispatcher. */
   endWith(answer: Promise<unknown>): void {
     answer.then(
       () => this.end(),
@@ -90,7 +90,8 @@ export class Observation {
       error,
       endpoint: this.#endpoint,
     }
-    // A hook may use or close the client, which must not happen in the middle of a frame of answers.
+    // Deferred: a hook may use or close the client, which must not happen while a frame of responses is being
+    // processed.
     queueMicrotask(() => {
       for (const each of this.#hooks)
         this.#reporter.guard('the onEnd hook', () => each.onEnd?.(Object.assign(this.#call, result)))

@@ -3,8 +3,8 @@ import type { TraceContext } from '../../wire/trace-context.ts'
 import type { CallHooks, EndedCall, StartedCall } from './hooks.ts'
 
 /**
- * What the client uses of `@opentelemetry/api`. The program passes the module in, so that neither bundlers nor the type checker
- * look for it in programs that do without.
+ * The subset of `@opentelemetry/api` that the client uses. The application passes the module in, so that bundlers and
+ * the type checker do not look for it in applications that do not use it.
  */
 export interface OpenTelemetryApi {
   readonly trace: {
@@ -42,11 +42,11 @@ const BOUNDS_SECONDS = [
 ] as const
 
 /**
- * Returns hooks that record a span and metrics for each call, and send the span's context to the nodes. They record neither keys nor
- * values, nor the messages of errors, which may hold keys.
+ * Returns hooks that record a span and metrics for each call, and propagate the span context to the nodes. They never
+ * record keys, values or error messages, which may contain keys.
  *
- * @param api the module `@opentelemetry/api`
- * @throws InvalidArgumentError
+ * @param api the `@opentelemetry/api` module
+ * @throws InvalidArgumentError if `api` is not that module
  */
 export function openTelemetry(api: OpenTelemetryApi): CallHooks {
   if (typeof api?.trace?.getTracer !== 'function' || typeof api.metrics?.getMeterProvider !== 'function')
@@ -58,7 +58,7 @@ export function openTelemetry(api: OpenTelemetryApi): CallHooks {
   let instruments = instrumentsOf(api.metrics.getMeterProvider())
   return {
     onStart(call) {
-      // Renewals run on a timer, which would add them for ever to the trace that asked for the lease.
+      // Renewals run on a timer, so their spans would be added forever to the trace that granted the lease.
       if (call.name === 'renewLeases') return undefined
       const span = tracer.startSpan(call.name, { kind: SPAN_KIND_CLIENT, attributes: startAttributes(call) })
       spans.set(call, span)
@@ -72,7 +72,7 @@ export function openTelemetry(api: OpenTelemetryApi): CallHooks {
       if (call.error !== undefined) span?.setStatus({ code: STATUS_ERROR })
       span?.end()
 
-      // Unlike a tracer, a meter stays mute if it was made before the SDK started.
+      // Unlike a tracer, a meter created before the SDK started remains a no-op.
       const provider = api.metrics.getMeterProvider()
       if (provider !== instruments.provider) instruments = instrumentsOf(provider)
       instruments.duration.record(call.durationMs / 1000, attributes)
@@ -110,7 +110,7 @@ function endAttributes(call: EndedCall): OtelAttributes {
   return attributes
 }
 
-/** Does not ask the program's propagator: that may write another format, or add baggage. */
+/** Bypasses the application's propagator, which may use another format or add baggage. */
 function contextOf(span: OtelSpan): TraceContext {
   const { traceId, spanId, traceFlags, traceState } = span.spanContext()
   const flags = traceFlags.toString(16).padStart(2, '0')

@@ -2,7 +2,7 @@ import type { EventEmitter } from 'node:events'
 import { inspect, types } from 'node:util'
 import { InvalidArgumentError } from '../../errors.ts'
 
-/** A logger in pino's form: first the fields, then the message. `console` fits, too. */
+/** A pino-style logger: fields first, then the message. `console` also works. */
 export interface Logger {
   debug(fields: object, message: string): void
   info(fields: object, message: string): void
@@ -12,10 +12,10 @@ export interface Logger {
 
 const LEVELS = ['debug', 'info', 'warn', 'error'] as const
 
-/** Calls the program's logger, listeners and hooks, and keeps their failures away from the client. */
+/** Calls the application's logger, listeners and hooks, and isolates the client from their errors. */
 export class Reporter {
   readonly #logger: Logger | undefined
-  /** A broken hook fails with every call, so each culprit gets one process warning. */
+  /** A broken hook fails on every call, so each callback gets only one process warning. */
   readonly #warned = new Set<string>()
 
   /** @throws InvalidArgumentError */
@@ -32,13 +32,13 @@ export class Reporter {
     )
   }
 
-  /** Like `emitter.emit`, but goes on to the next listener if one fails. */
+  /** Like `emitter.emit`, but continues with the next listener if one throws. */
   emit(emitter: Pick<EventEmitter, 'rawListeners'>, event: string, ...values: unknown[]): void {
     for (const listener of emitter.rawListeners(event))
       this.guard(`a listener for ${event}`, () => Reflect.apply(listener, emitter, values))
   }
 
-  /** Returns what `run` returns, or undefined if it throws. */
+  /** Returns the result of `run`, or undefined if it throws. */
   guard(culprit: string, run: () => unknown): unknown {
     return attempt(run, (error) => {
       if (this.#logger === undefined) this.#warn(culprit, error)
