@@ -1,14 +1,14 @@
 import { SettingProblem } from './setting-kinds.ts'
 
-/** The parts of a network address. An IPv6 host is without its brackets. */
+/** A parsed network address. IPv6 hosts have no brackets. */
 interface HostPort {
   readonly host: string
   readonly port: number
 }
 
 /**
- * Reads `host:port` or `[ipv6]:port`.
- * @param lowestPort 0 if the system may choose the port, else 1
+ * Parses `host:port` or `[ipv6]:port`.
+ * @param minPort 0 if the OS may pick the port, otherwise 1
  * @throws SettingProblem
  */
 export function parseAddress(text: string, lowestPort: 0 | 1 = 1): HostPort {
@@ -24,18 +24,18 @@ export function parseAddress(text: string, lowestPort: 0 | 1 = 1): HostPort {
   return { host, port }
 }
 
-/** Writes an address as `parseAddress` reads it. */
+/** The inverse of `parseAddress`. */
 export function formatAddress({ host, port }: HostPort): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
 }
 
-/** An advertised address. If its port is 0, it gets the one of `bound`, which the system chose. */
+/** Returns the advertised address, with port 0 replaced by the port that the OS picked for `bound`. */
 export function withPort(advertised: string, bound: string): string {
   const { host, port } = parseAddress(advertised, 0)
   return formatAddress({ host, port: port === 0 ? parseAddress(bound).port : port })
 }
 
-/** True for a host that means every address of the machine, such as 0.0.0.0. Others cannot connect to it. */
+/** True for a wildcard host such as 0.0.0.0, which can be bound but not connected to. */
 export function isWildcard(host: string): boolean {
   return /^0+(\.0+)*$/.test(host) || /^[0:]+$/.test(host)
 }

@@ -1,4 +1,4 @@
-/** The units of a duration, in milliseconds. */
+/** Milliseconds per duration unit. */
 export const TIME_UNITS = Object.freeze({
   ms: 1,
   s: 1000,

@@ -1,8 +1,8 @@
 import { GIB, KIB, MIB } from './setting-kinds.ts'
 
 /**
- * The sizes of a node's caches, buffers and budgets for a memory limit, in bytes. Each is a fixed share of the limit, up to
- * a size beyond which more does not help. Together they take about a quarter; the rest is for Node.js and the index of keys.
+ * Sizes a node's caches, buffers and budgets for a memory limit, in bytes. Each is a fixed share of the limit, capped
+ * where more stops helping. Together they use about a quarter; the rest is left for Node.js and the key index.
  */
 export function sizesFor(memoryBytes: number) {
   const share = (divisor: number, max: number): number =>
@@ -11,9 +11,9 @@ export function sizesFor(memoryBytes: number) {
     maxUnwrittenBytes: share(16, 256 * MIB),
     checkpointBytes: share(128, 8 * MIB),
     maxWaitingBytes: share(32, 64 * MIB),
-    /** A count. Each waiting write has about a kilobyte of objects. */
+    /** A count. Each pending write uses about a kilobyte of objects. */
     maxWaitingProposals: Math.min(65_536, Math.floor(memoryBytes / (32 * KIB))),
-    /** A count. Each watch has two to four kilobytes of objects. */
+    /** A count. Each watch uses two to four kilobytes of objects. */
     maxWatches: Math.min(1_000_000, Math.floor(memoryBytes / (16 * KIB))),
     logTailBytes: share(128, 8 * MIB),
     cacheBytes: share(64, 32 * MIB),
@@ -22,27 +22,35 @@ export function sizesFor(memoryBytes: number) {
   }
 }
 
-/** The most bytes for each of the buffers that have no setting: LevelDB's, and the entries in flight to a follower. */
+/**
+ * The maximum size of each buffer that has no setting: LevelDB's buffers, and the entries in flight to a follower.
+ */
 export function maxBufferBytesFor(memoryBytes: number): number {
   return Math.floor(memoryBytes / 128)
 }
 
-/** The memory that a node under load needs before it has any keys, with the smallest buffers. */
+/** The memory that a node with no keys needs under load, with the smallest buffers. */
 const BASE_BYTES = 160 * MIB
 
-/** The same with the largest buffers. */
+/** The same, with the largest buffers. */
 const MAX_BASE_BYTES = 1.5 * GIB
 
-/** How a memory limit is divided for the index, in bytes. All but `historyBytes` are Infinity if the limit is. */
+/**
+ * Derives the index budgets from a memory limit, in bytes. With an infinite limit, all but `historyBytes` are
+ * Infinity.
+ */
 export function indexBudgetsFor(memoryBytes: number) {
   const totalBytes = Math.max(16 * MIB, (memoryBytes - BASE_BYTES) / 2, (memoryBytes - MAX_BASE_BYTES) * 0.9)
   const historyBytes = Math.min(64 * MIB, Math.floor(totalBytes / 8))
   return {
     /** For keys, leases and history together. */
     totalBytes,
-    /** For keys and leases. History may take twice its budget while an archive or a scan needs it, and is freed with a delay. */
+    /**
+     * For keys and leases. History may use twice its budget while an archive or scan needs it, and is freed with a
+     * delay.
+     */
     liveBytes: totalBytes - 3 * historyBytes,
-    /** For history, by default. */
+    /** The default for history. */
     historyBytes,
   }
 }

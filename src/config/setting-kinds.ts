@@ -1,26 +1,24 @@
 import { durationMs } from './duration.ts'
 
-/** A value that its setting does not accept. The message says what is wrong and what to give instead. */
+/** An invalid value for a setting. The message says what is wrong and what to use instead. */
 export class SettingProblem extends Error {
   override readonly name = 'SettingProblem'
 }
 
-/**
- * The declaration of a setting. Its flag, its environment variable and its place in the documentation follow from it.
- */
+/** Declares a setting. Its flag, environment variable and documentation entry are derived from this. */
 export interface Setting<T> {
-  /** The placeholder for the value in the help. */
+  /** The value's placeholder in help output. */
   readonly placeholder: string
   readonly description: string
-  /** The default, in words or as it would be typed. */
+  /** The default, as a description or in command-line syntax. */
   readonly defaultText: string
   /** The default. Undefined if it depends on other settings, or if there is none. */
   readonly defaultValue: T | undefined
-  /** Parses the typed value. Throws a SettingProblem. */
+  /** Parses a value in command-line syntax. Throws a SettingProblem. */
   readonly parse: (text: string) => T
 }
 
-/** A text without a fixed default. `defaultText` says what is used instead. */
+/** A string with no fixed default. `defaultText` describes what is used instead. */
 export function text(
   placeholder: string,
   defaultText: string,
@@ -30,7 +28,7 @@ export function text(
   return { placeholder, description, defaultText, defaultValue: undefined, parse }
 }
 
-/** A text that may be missing. */
+/** An optional string. */
 export function optional(
   placeholder: string,
   defaultText: string,
@@ -40,7 +38,7 @@ export function optional(
   return text(placeholder, defaultText, description, parse)
 }
 
-/** One of two words. The first is the default. */
+/** One of two choices. The first is the default. */
 export function either<T extends string>(words: readonly [T, T], description: string): Setting<T> {
   const [first, second] = words
   return {
@@ -56,19 +54,19 @@ export function either<T extends string>(words: readonly [T, T], description: st
   }
 }
 
-/** A switch. */
+/** A boolean, written as `on` or `off`. */
 export function onOff(value: boolean, description: string): Setting<boolean> {
   const { parse, ...rest } = either(['on', 'off'], description)
   const defaultText = value ? 'on' : 'off'
   return { ...rest, defaultText, defaultValue: value, parse: (given) => parse(given) === 'on' }
 }
 
-/** A number of things, from 1. */
+/** A positive integer. */
 export function count(value: number, highest: number, description: string): Setting<number> {
   return wholeNumber('count', '', value, highest, description)
 }
 
-/** A number of milliseconds, from 1 or `lowest`. It may be given as a duration with units. */
+/** A number of milliseconds, at least `min` (default 1). Also accepts a duration with units. */
 export function milliseconds(
   value: number,
   highest: number,
@@ -105,7 +103,7 @@ function wholeNumber(
   }
 }
 
-/** A number of bytes, which may be given with a unit. */
+/** A size in bytes, with an optional unit. */
 export function bytes(
   value: number,
   range: readonly [min: number, max: number],
@@ -133,7 +131,7 @@ const UNITS: ReadonlyMap<string, number> = new Map([
   ['TiB', 1024 * GIB],
 ])
 
-/** Progress reports use MB. */
+/** Accepted because progress reports use MB. */
 const DECIMAL_UNITS = Object.entries({ kB: 1e3, MB: 1e6, GB: 1e9, TB: 1e12 })
 
 function parseBytes(text: string, lowest: number, highest: number): number {
@@ -152,13 +150,13 @@ function parseBytes(text: string, lowest: number, highest: number): number {
   return value
 }
 
-/** Writes a number of bytes as `parseBytes` reads it, with the largest unit that is exact: 1MiB, not 1048576. */
+/** Formats a size for `parseBytes`, using the largest exact unit: 1MiB, not 1048576. */
 function formatBytes(bytes: number): string {
   const unit = [...UNITS].findLast(([, scale]) => scale > 1 && bytes >= scale && bytes % scale === 0)
   return unit ? `${bytes / unit[1]}${unit[0]}` : `${bytes}`
 }
 
-/** Returns the text. Throws a SettingProblem if it is empty, or begins or ends with a space. */
+/** Returns the string unchanged. Throws a SettingProblem if it is empty or has leading or trailing whitespace. */
 export function notEmpty(given: string): string {
   const trimmed = given.trim()
   if (trimmed === '') throw new SettingProblem('must not be empty')

@@ -1,17 +1,17 @@
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 
-/** A path that was written for a shell, but that no shell has read. */
+/** A path that uses shell syntax but was never processed by a shell. */
 interface ShellPath {
-  /** The path that a shell would have made of it. */
+  /** The path as a shell would have expanded it. */
   readonly meant: string
-  /** The mistake in words, such as "has quotes, which only a shell removes". */
+  /** A description of the mistake, such as "has quotes, which only a shell removes". */
   readonly why: string
 }
 
 /**
- * Finds paths such as `"/data"`, as Docker's `--env-file` passes it on, and `~/balsa`. Undefined for all others. Taken as it is, such a
- * path names another place, below the current directory.
+ * Detects paths such as `"/data"` (as passed by Docker's `--env-file`) and `~/balsa`. Returns undefined for any other
+ * path. Taken literally, such a path points to an unintended location under the current directory.
  */
 export function shellPath(path: string, home = homedir()): ShellPath | undefined {
   const bare = withinQuotes(path)
@@ -25,12 +25,12 @@ export function shellPath(path: string, home = homedir()): ShellPath | undefined
   }
 }
 
-/** The text between quotes that stand around all of it. Undefined if there are none. */
+/** Strips the quotes that enclose the whole string. Returns undefined if there are none. */
 export function withinQuotes(text: string): string | undefined {
   return /^(["'])(.+)\1$/s.exec(text.trim())?.[2]
 }
 
-/** The end of a message about a value that is refused, if the quotes around it may be the reason. */
+/** A suffix for the error message about a rejected value, if enclosing quotes may be the cause. */
 export function quotesHint(text: string): string {
   return withinQuotes(text) === undefined
     ? ''

@@ -1,4 +1,4 @@
-/** The known name that is most similar to `given`. Undefined if none is similar enough. */
+/** Returns the known name most similar to `given`, or undefined if none is close enough. */
 export function nearest(given: string, known: readonly string[]): string | undefined {
   const plain = (name: string) => name.toLowerCase().replaceAll(/^balsa_|[-_]/g, '')
   const wanted = plain(given)
@@ -12,10 +12,13 @@ export function nearest(given: string, known: readonly string[]): string | undef
   return best ?? known.find((name) => plain(name).length > 3 && wanted.startsWith(plain(name)))
 }
 
-/** The names that other programs have for a setting. */
+/** Names that other programs use for a setting. */
 const OTHER_NAMES: Readonly<Record<string, string>> = { BALSA_NAME: 'BALSA_ID', BALSA_NODE_NAME: 'BALSA_ID' }
 
-/** The known variable that was probably meant: one whose words are all there, such as `BALSA_ID` in `BALSA_NODE_ID`, or a similar one. */
+/**
+ * Guesses the intended variable: one whose words all appear in `given`, such as `BALSA_ID` in `BALSA_NODE_ID`, or
+ * else one with a similar name.
+ */
 export function meantVariable(given: string, known: readonly string[]): string | undefined {
   const words = given.split('_')
   const within = known.filter((name) => name.split('_').every((word) => words.includes(word)))
@@ -24,7 +27,10 @@ export function meantVariable(given: string, known: readonly string[]): string |
   return longest ?? (other !== undefined && known.includes(other) ? other : nearest(given, known))
 }
 
-/** The Levenshtein distance: the number of letters to change, add or remove to turn one word into the other. */
+/**
+ * The Levenshtein distance: the number of substitutions, insertions and deletions that turn one string into the
+ * other.
+ */
 function editDistance(from: string, to: string): number {
   let row = Array.from({ length: to.length + 1 }, (_, column) => column)
   for (let i = 1; i <= from.length; i++) {
@@ -39,7 +45,7 @@ function editDistance(from: string, to: string): number {
 }
 
 /**
- * Matches characters that are invisible but change the value: control characters, marks for format and direction, and
+ * Matches characters that are invisible but change the value: control characters, format and direction marks, and
  * unusual spaces. The two joiners (U+200C, U+200D) are allowed, because some scripts need them.
  */
 const INVISIBLE = /(?![\u200c\u200d])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\u00a0\u202f]/u
@@ -53,7 +59,9 @@ const NAMES: ReadonlyMap<string, string> = new Map([
   ['\ufeff', 'byte order mark'],
 ])
 
-/** Describes the first invisible character of a text, such as "an invisible carriage return (U+000D) at its end". */
+/**
+ * Describes the first invisible character in a string, such as "an invisible carriage return (U+000D) at the end".
+ */
 export function invisibleIn(text: string): string | undefined {
   const match = INVISIBLE.exec(text)
   if (match === null) return undefined
@@ -65,7 +73,6 @@ export function invisibleIn(text: string): string | undefined {
   return `an invisible ${NAMES.get(character) ?? 'character'} (U+${code}) ${place}`
 }
 
-/** The text without its invisible characters. */
 export function withoutInvisible(text: string): string {
   return text.replaceAll(new RegExp(INVISIBLE, 'gu'), '')
 }

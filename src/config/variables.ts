@@ -1,35 +1,36 @@
 export type Environment = Readonly<Record<string, string | undefined>>
 
-/** Who reads a variable: a node, or a command that talks to nodes. */
+/** The consumer of a variable: a node, or a client command. */
 type Reader = 'server' | 'client'
 
-/** The flags that nodes and clients both have, each for its own files. */
+/** Flags that exist for both nodes and clients, but refer to different files. */
 export const SHARED_FLAGS: readonly string[] = Object.freeze(['tls-ca', 'tls-cert', 'tls-key'])
 
 /**
- * The environment variable of a flag: `BALSA_PEER_LISTEN` for `peer-listen`. For `tls-cert` it also says whose
- * certificate that is: `BALSA_SERVER_TLS_CERT` or `BALSA_CLIENT_TLS_CERT`.
+ * Returns a flag's environment variable: `BALSA_PEER_LISTEN` for `peer-listen`. For `tls-cert`, the name also says
+ * whose certificate it is: `BALSA_SERVER_TLS_CERT` or `BALSA_CLIENT_TLS_CERT`.
  */
 export function environmentName(flag: string, reader: Reader = 'server'): string {
   return plainName(flag.startsWith('tls-') ? `${reader}-${flag}` : flag)
 }
 
 /**
- * The older name of a variable, which still works: `BALSA_TLS_CERT` for nodes and clients. Undefined if there is none.
+ * Returns a variable's legacy name, which still works: `BALSA_TLS_CERT` for both nodes and clients. Undefined if it
+ * has none.
  */
 export function olderName(flag: string): string | undefined {
   return flag.startsWith('tls-') ? plainName(flag) : undefined
 }
 
-/** All names of the variable with which a node sets a flag. */
+/** All variable names that set a flag on a node. */
 export function variableNames(flag: string): readonly string[] {
   return [environmentName(flag), olderName(flag)].filter((name) => name !== undefined)
 }
 
 /**
- * Finds the variable that sets a flag. Empty ones count as not set, because compose files pass on unset variables as
- * empty ones. Certificate, key and authority belong together: if one of them has its new name, the older names are
- * meant for the other reader.
+ * Finds the variable that sets a flag. Empty variables count as unset, because Compose files pass unset variables as
+ * empty strings. The certificate, key and CA go together: if any of them uses its new name, the legacy names are
+ * assumed to be for the other reader.
  */
 export function variableOf(
   flag: string,
