@@ -1,38 +1,40 @@
-// The requests and answers of the console. The browser imports this file, too, so it has only types.
+// The console's requests and responses. The browser also imports this file, so it contains only types.
 import type { ErrorCode, ErrorReason } from '../errors.ts'
 import type { ClusterOverview, ClusterRequest } from './cluster/messages.ts'
 import type { KeysApi } from './keys/types.ts'
 import type { NodeAction, RaftAnswer } from './raft/types.ts'
 
-/** The methods by name. Each is `POST /console/api/NAME`, with JSON both ways. */
+/** The methods by name. Each is served at `POST /console/api/NAME`, with a JSON request and response. */
 export interface Api extends KeysApi {
   session(request: object): Session
   login(request: { readonly user: string; readonly password: string }): { readonly token: string }
   cluster(request: ClusterRequest): ClusterOverview
   raft(request: object): RaftAnswer
-  /** If the node is going to end itself, `moveTo` is the address of another one. */
+  /** If the serving node is about to stop, `moveTo` is the address of another node. */
   controlNode(request: { readonly id: string; readonly action: NodeAction }): { readonly moveTo?: string }
 }
 
 export type RequestOf<Name extends keyof Api> = Parameters<Api[Name]>[0]
 export type AnswerOf<Name extends keyof Api> = ReturnType<Api[Name]>
 
-/** The body of every answer whose status is not 200. */
+/** The body of every non-200 response. */
 export interface Failure {
-  /** INTERNAL is a bug in the node. */
+  /** INTERNAL indicates a bug in the node. */
   readonly code: ErrorCode | 'INTERNAL'
   readonly reason?: ErrorReason | undefined
   readonly message: string
-  /** True if a write may have happened all the same. */
+  /** True if a write may have been applied despite the error. */
   readonly outcomeUnknown?: boolean
 }
 
-/** The node that serves the console, and who is looking at it. */
+/** The node that serves the console, and the current user. */
 export interface Session {
   readonly node: string
   readonly clusterName: string
   readonly version: string
-  /** `open` if access control is off. `insecure` if the caller has to log in, but the password could be overheard. */
+  /**
+   * `open` if access control is off. `insecure` if a login is required but the password would be sent unencrypted.
+   */
   readonly access: 'open' | 'logged-in' | 'logged-out' | 'insecure'
   readonly user?: string | undefined
 }

@@ -14,7 +14,10 @@ const FILES = new Map([
   ['/console/icon.svg', { name: 'icon.svg', type: 'image/svg+xml' }],
 ])
 
-/** The page runs only its own script, talks only to this node, cannot turn text into markup, and cannot be framed. */
+/**
+ * The page may run only its own script, connect only to this node, never parse strings as markup, and never be
+ * framed.
+ */
 const POLICY = [
   "default-src 'none'",
   ...['script', 'style', 'img', 'connect'].map((kind) => `${kind}-src 'self'`),
@@ -28,7 +31,7 @@ interface Content {
   readonly etag: string
 }
 
-/** Returns the handler of the console's files. It reads and compresses each when it is first asked for. */
+/** Returns the handler for the console's static files. Each file is read and compressed on first request. */
 export function fileHandler(): (
   path: string,
   request: PlainRequest,
@@ -40,14 +43,14 @@ export function fileHandler(): (
       response.writeHead(status, { 'Content-Type': 'text/plain; charset=utf-8', ...more })
       response.end(`${text}\n`)
     }
-    // All links are relative, so that a proxy may put a prefix before them.
+    // All links are relative, so that a proxy can add a path prefix.
     if (path === '/console/') return say(302, 'The console is at /console.', { Location: '../console' })
     const file = FILES.get(path)
     if (file === undefined) return say(404, 'Not found. The console is at /console.')
     if (method !== 'GET' && method !== 'HEAD') return say(405, 'Use GET or HEAD.', { Allow: 'GET, HEAD' })
     if (!contents.has(path)) contents.set(path, await load(file.name))
     const { plain, gzipped, etag } = contents.get(path)!
-    // Browsers revalidate each time, so an upgrade shows at the next reload.
+    // Browsers revalidate every time, so an upgrade takes effect on the next reload.
     const caching = { ETag: etag, 'Cache-Control': 'no-cache', Vary: 'Accept-Encoding, Origin' }
     if (headers['if-none-match']?.includes(etag)) {
       response.writeHead(304, caching)

@@ -11,7 +11,7 @@ const API = '/console/api/'
 
 const WITHOUT_LOGIN: ReadonlySet<string> = new Set<keyof Api>(['session', 'login'])
 
-/** The HTTP status of each code. All others are 503. */
+/** The HTTP status for each error code. All others map to 503. */
 const HTTP_STATUS: Partial<Record<Failure['code'], number>> = {
   INVALID_ARGUMENT: 400,
   UNAUTHENTICATED: 401,
@@ -23,10 +23,10 @@ const HTTP_STATUS: Partial<Record<Failure['code'], number>> = {
 
 const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\])(:\d+)?$/
 
-/** Answers a request for /console or a path below it. Foreign origins have been refused before. */
+/** Handles a request for /console or a path under it. Disallowed origins have already been rejected. */
 export type ConsoleHandler = (path: string, request: PlainRequest, response: PlainResponse) => Promise<void>
 
-/** Returns the handler of the console's files and methods. */
+/** Returns the handler for the console's static files and API methods. */
 export function consoleHandler(parts: ConsoleParts): ConsoleHandler {
   const methods = new Map<string, (request: object, caller: ConsoleCaller) => unknown>(
     Object.entries(consoleMethods(parts)),
@@ -54,7 +54,7 @@ export function consoleHandler(parts: ConsoleParts): ConsoleHandler {
     try {
       const caller = await callerOf(request, response, parts)
       const { standing, rights } = parts.replica
-      // Without the cluster's data, a node does not even know whether a login is needed.
+      // Without the cluster's data, a node cannot even determine whether a login is required.
       const refusal =
         standing.refusal ?? (WITHOUT_LOGIN.has(name) ? undefined : rights.refusalOf(caller.user, NOTHING))
       if (refusal !== undefined) throw toError(refusal, { write: false })
@@ -85,8 +85,8 @@ async function callerOf(
 }
 
 /**
- * Goes by the address that the browser uses, because the socket misleads both ways: a proxy on this machine may be reached in the
- * clear, and a container's port that is published on loopback is reached through a bridge.
+ * Uses the address in the browser, because the socket is misleading in both directions: a local proxy may be reached
+ * over an unencrypted network, and a container port published on loopback is reached through a bridge.
  */
 function usesLoopback({ headers: { origin = '', host = '' } }: PlainRequest): boolean {
   return LOOPBACK.test(origin.replace(/^https?:\/\//, '')) && LOOPBACK.test(host)
@@ -102,7 +102,7 @@ async function jsonOf(request: PlainRequest, mostBytes: number): Promise<object>
   try {
     return JSON.parse(text) as object
   } catch {
-    // The parser's message would quote the text, which may hold a password.
+    // The parser's message would quote the text, which may contain a password.
     throw new InvalidArgumentError('the request is not valid JSON')
   }
 }

@@ -10,7 +10,7 @@ import type { AnswerOf, Api, RequestOf } from './api.ts'
 import type { RaftRecorder } from './raft/recorder.ts'
 import type { ControlNode } from './raft/types.ts'
 
-/** The parts of a node that the console's methods use. */
+/** The node components that the console's methods depend on. */
 export interface ConsoleParts {
   readonly config: NodeConfig
   readonly description: NodeDescription
@@ -25,20 +25,26 @@ export interface ConsoleParts {
   readonly clock: Clock
 }
 
-/** The browser behind a request. With access control on, only `session` and `login` see one that is not logged in. */
+/**
+ * The browser that sent a request. With access control on, only `session` and `login` accept a caller that is not
+ * logged in.
+ */
 export interface ConsoleCaller extends Caller {
   readonly user: string | undefined
   /** True if it uses TLS or loopback. */
   readonly isSecure: boolean
   readonly isLoopback: boolean
-  /** Aborted if it goes away before it has the answer. */
+  /** Aborted if the browser disconnects before it receives the response. */
   readonly signal: AbortSignal
 }
 
-/** A request as it arrives: a JSON object whose fields may hold anything. */
+/** An unvalidated request: a JSON object whose fields may contain anything. */
 export type Unchecked<Request> = { readonly [Field in keyof Request]?: unknown }
 
-/** The node's side of some methods. Each checks its request, and refuses it by throwing a BalsaError. */
+/**
+ * The server-side implementations of a set of methods. Each validates its request, and rejects it by throwing a
+ * BalsaError.
+ */
 export type Methods<Names extends keyof Api = keyof Api> = {
   readonly [Name in Names]: (
     request: Unchecked<RequestOf<Name>>,

@@ -5,7 +5,7 @@ import type { ConsoleParts, Methods } from './method.ts'
 import { raftMethods } from './raft/methods.ts'
 import { sessionMethods } from './session.ts'
 
-/** Returns all methods of the console. */
+/** Returns all of the console's API methods. */
 export function consoleMethods(parts: ConsoleParts): Methods {
   return {
     ...sessionMethods(parts),

@@ -4,10 +4,10 @@ import { toError } from '../wire/error-detail.ts'
 import { tokenFor } from '../wire/token.ts'
 import type { ConsoleParts, Methods } from './method.ts'
 
-/** The time for which a login lasts, in milliseconds. */
+/** How long a login lasts. */
 const LOGIN_MS = 12 * 3600_000
 
-/** Returns the methods that anyone may call: to find out whether a login is needed, and to log in. */
+/** Returns the methods that need no authentication: checking whether a login is required, and logging in. */
 export function sessionMethods({
   config,
   description,
@@ -27,7 +27,8 @@ export function sessionMethods({
       if (!isSecure) throw new PermissionDeniedError('logging in requires TLS or a loopback address')
       if (typeof user !== 'string' || typeof password !== 'string')
         throw new InvalidArgumentError('"user" and "password" must be strings')
-      // From before the check. If the password is changed meanwhile, the token must end with the old one.
+      // Captured before the check, so that if the password changes in the meantime, the token is invalidated along
+      // with the old password.
       const { rights } = replica
       const name = await callers.userWith({ name: user, password })
       const stored = rights.user(name)?.password

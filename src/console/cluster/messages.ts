@@ -1,8 +1,8 @@
 import { ACTIVITY_KEPT_MS, type NodeActivity, type Problem } from '../../overview.ts'
 
-/** The request of the page Cluster. */
+/** The request sent by the Cluster page. */
 export interface ClusterRequest {
-  /** Asks for the activity that the node has learned of within this many milliseconds. Default: all. */
+  /** Only return activity that the node received within this many milliseconds. Default: all. */
   readonly sinceMs?: number
 }
 
@@ -17,7 +17,7 @@ export interface ClusterOverview {
   readonly problems: readonly Problem[]
 }
 
-/** A member of the cluster. The fields mean the same as in `balsa status`. */
+/** A cluster member. The fields have the same meaning as in `balsa status`. */
 export interface NodeOverview {
   readonly id: string
   readonly clientAddress: string
@@ -25,13 +25,13 @@ export interface NodeOverview {
   readonly reachable: boolean
   readonly health: string
   readonly lag: number | undefined
-  /** Undefined unless the node itself has answered. */
+  /** Undefined unless the node itself responded. */
   readonly details: NodeDetails | undefined
-  /** Oldest first. That of a node that has died stays. */
+  /** Oldest first. Retained after a node goes down. */
   readonly activity: readonly NodeActivity[]
 }
 
-/** The facts that only a node itself knows. */
+/** Details that only the node itself can report. */
 export interface NodeDetails {
   readonly role: string
   readonly version: string
@@ -40,15 +40,15 @@ export interface NodeDetails {
   readonly disk: Readonly<Record<'logBytes' | 'stateBytes' | 'freeBytes' | 'totalBytes', number>> | null
 }
 
-/** A second of activity at a time of the receiver's clock. Messages carry only ages, because clocks differ. */
+/** One second of activity, timestamped with the receiver's clock. Messages carry only ages, because clocks differ. */
 export interface Sample extends NodeActivity {
   readonly at: number
 }
 
-/** Samples are a second apart. Two within this many milliseconds are the same one, received twice. */
+/** Samples are one second apart, so two that are closer than this are duplicates. */
 const SAME_SAMPLE_MS = 500
 
-/** Adds activity that was received `now` to the known samples, and drops the oldest. */
+/** Appends activity received at `now` to the known samples, and drops expired ones. */
 export function withActivity(
   known: readonly Sample[],
   received: readonly NodeActivity[],

@@ -3,7 +3,7 @@ import { statusMethod } from '../../wire/services.ts'
 import type { ConsoleParts, Methods } from '../method.ts'
 import { ClusterSurvey } from './survey.ts'
 
-/** Returns the method of the page Cluster. Like `balsa status`, it needs no rights to any key. */
+/** Returns the API method for the Cluster page. Like `balsa status`, it requires no key permissions. */
 export function clusterMethods({
   config,
   description,

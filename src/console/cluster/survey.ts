@@ -10,21 +10,20 @@ import {
   withActivity,
 } from './messages.ts'
 
-/** Each node is asked once in this time, in milliseconds, unless the leader or a connection changes. */
+/** Each node is polled at most once per this interval, unless the leader or a connection changes. */
 const FRESH_MS = 1000
 
-/** A node that does not answer in this time counts as unreachable, in milliseconds. */
+/** A node that does not respond within this time is considered unreachable. */
 const ANSWER_MS = 1000
 
-/** A page waits this long for the nodes, in milliseconds. Later answers are there for its next request. */
+/** How long a request waits for the nodes. Later responses are used for the next request. */
 const WAIT_MS = 150
 
 type Peer = Pick<PeerStatus, 'id' | 'clientAddress' | 'connected' | 'refusal'>
 
-/** The sources of a survey. */
 export interface SurveyParts {
   readonly clock: Clock
-  /** Returns what this node knows without asking. */
+  /** Returns this node's local view of the cluster. */
   readonly view: () => {
     readonly id: string
     readonly term: number
@@ -32,11 +31,11 @@ export interface SurveyParts {
     readonly peers: readonly Peer[]
   }
   readonly learners: () => readonly string[]
-  /** Asks a node, which may be this one. Rejects with an error that has a `code` of gRPC. */
+  /** Requests the status of a node, possibly this one. Rejects with an error that has a gRPC `code`. */
   readonly ask: (id: string, request: StatusRequest, timeoutMs: number) => Promise<StatusResponse>
 }
 
-/** The last that was heard of a node. */
+/** The latest information from a node. */
 interface Report {
   status?: StatusResponse | undefined
   failure?: 'late' | 'refused' | undefined
@@ -44,7 +43,10 @@ interface Report {
   samples: readonly Sample[]
 }
 
-/** Gathers the status of all nodes, once for all open pages. It has no timer: while nobody looks, nobody is asked. */
+/**
+ * Collects the status of all nodes, shared by all open pages. It has no timer, so nodes are polled only while a page
+ * is open.
+ */
 export class ClusterSurvey {
   readonly #parts: SurveyParts
   #reports = new Map<string, Report>()
@@ -54,10 +56,10 @@ export class ClusterSurvey {
     this.#parts = parts
   }
 
-  /** Returns the cluster, with the activity that has arrived in the last `sinceMs`. */
+  /** Returns the cluster overview, with the activity received in the last `sinceMs`. */
   async overview(sinceMs: number): Promise<ClusterOverview> {
     const { clock } = this.#parts
-    // The connections are looked at each time: that of a process that dies breaks at once.
+    // Check the connections on every call, because a connection drops immediately when its process dies.
     const { id: self, peers, ...own } = this.#parts.view()
     const members = [{ id: self, clientAddress: '', connected: true, refusal: '' }, ...peers]
     const situation = JSON.stringify([own.term, own.leader, members])
@@ -121,7 +123,7 @@ export class ClusterSurvey {
   }
 }
 
-/** Explains why a node has not told its status. */
+/** Explains why a node has not reported its status. */
 function silenceOf(
   { connected, refusal }: Peer,
   failure: Report['failure'],

@@ -10,15 +10,17 @@ import { bytesIn, keyIn, keyValueOf, leasesIn, revisionIn, stateOf } from './fie
 import { ConsoleStore, prefixRange } from './store.ts'
 import { type Folder, type KeyState, PAGE_ROWS } from './types.ts'
 
-/** A search reads this many keys before other work gets a turn. */
+/** The number of keys that a search reads before yielding to the event loop. */
 const KEYS_IN_TURN = 500
 
-/** A search answers after this many turns. The browser asks for the rest, so a search ends when nobody waits for it. */
+/**
+ * A search responds after this many batches. The browser requests the rest, so an abandoned search stops on its own.
+ */
 const MOST_TURNS = 100
 
 /**
- * Returns the methods that look at keys. They read what this node has applied: that costs the leader nothing, and still works
- * without a majority, when an operator needs it most.
+ * Returns the methods that read keys. They read this node's applied state, which puts no load on the leader and still
+ * works without a majority, when an operator needs it most.
  */
 export function browsingMethods({
   router,
@@ -31,7 +33,7 @@ export function browsingMethods({
     return replica.rights.refusalOf(user, { ...NOTHING, [what]: [range] }) === undefined
   }
 
-  /** The parts of a range that the caller may read. The store refuses a range that reaches beyond them. */
+  /** The parts of a range that the caller may read. The store rejects a range that extends beyond them. */
   function readable(caller: ConsoleCaller, range: KeyRange): KeyRange[] {
     if (may(caller, 'read', range)) return [range]
     return replica.rights.reachOf(caller.user, 'read')?.within(range) ?? []
@@ -40,7 +42,8 @@ export function browsingMethods({
   async function count(caller: ConsoleCaller, prefix: Uint8Array): Promise<number> {
     let sum = 0
     for (const range of readable(caller, prefixRange(prefix))) {
-      // Asks the index directly if it can. Otherwise an open tab would show in the metrics as a read a second for each folder.
+      // Query the index directly if possible. Otherwise, an open tab would show up in the metrics as one read per
+      // second for each folder.
       const query = { ...WHOLE_RANGE, ...range, countOnly: true }
       const found = replica.machine.isBusy ? undefined : replica.machine.readRange(query, 0, 1024).advance(0)
       if (found !== undefined && 'code' in found) throw toError(found, { write: false })
@@ -58,7 +61,7 @@ export function browsingMethods({
     }
   }
 
-  /** Yields the readable keys with a prefix from `start` on, one batch in each turn of the event loop. */
+  /** Yields the readable keys under a prefix, starting at `start`, one batch per event loop turn. */
   async function* batches(
     caller: ConsoleCaller,
     prefix: Uint8Array,
@@ -73,7 +76,7 @@ export function browsingMethods({
         const last = entries.at(-1)
         if (last === undefined) break
         yield entries
-        // A folder may continue in the next range, but is listed once.
+        // A folder may continue in the next range, but is listed only once.
         from = last.version === 0 ? prefixEnd(last.key)! : keyAfter(last.key)
         await new Promise<void>((resolve) => clock.soon(resolve))
         if (!more) break
@@ -81,7 +84,7 @@ export function browsingMethods({
     }
   }
 
-  /** The changes of a key up to a revision. The oldest one that is kept may be from before the compaction. */
+  /** The changes to a key up to a revision. The oldest retained change may predate the compaction. */
   function changes(caller: ConsoleCaller, key: Uint8Array, until: number, query: Partial<RangeQuery>) {
     const maxModRevision = until && Math.max(until, replica.machine.compactedRevision)
     return store.range(caller, { ...rangeOf(key), ...query, changes: true, maxModRevision })
@@ -150,7 +153,7 @@ export function browsingMethods({
     async keyChange(request, caller) {
       const key = keyIn(request, 'key')
       const revision = revisionIn(request, 'revision', 1)
-      // One by one, because two large values may not fit into an answer.
+      // Read separately, because two large values may not fit in one response.
       const at = async (until: number) => (await changes(caller, key, until, { limit: 1 })).entries[0]
       const after = await at(revision)
       if (after?.modRevision !== revision)
@@ -172,7 +175,7 @@ export function browsingMethods({
   }
 }
 
-/** Text is found in either case, other bytes only as they are. */
+/** Matches text case-insensitively, and binary data exactly. */
 function matcher(part: Buffer): (key: Uint8Array) => boolean {
   if (!isUtf8(part)) return (key) => Buffer.from(key).includes(part)
   const text = part.toString().toLowerCase()

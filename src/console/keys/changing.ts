@@ -8,13 +8,13 @@ import type { ConsoleCaller, ConsoleParts, Methods } from '../method.ts'
 import { bytesIn, keyIn, keyValueOf, revisionIn, valueIn } from './fields.ts'
 import { ConsoleStore, prefixRange } from './store.ts'
 
-/** A copy writes at most this many keys at once. */
+/** The maximum number of keys that a copy writes per batch. */
 const KEYS_IN_PART = 2500
 
-/** The bytes that a put takes in a request or an answer, beside its key and value. */
+/** The size of a put in a request or response, in bytes, excluding its key and value. */
 const PUT_OVERHEAD = 32
 
-/** Returns the methods that change keys. Each does so only if the keys are still as the user has seen them. */
+/** Returns the methods that modify keys. Each applies only if the keys have not changed since the user saw them. */
 export function changingMethods({
   router,
   config,
@@ -34,7 +34,8 @@ export function changingMethods({
   return {
     async saveKey(request, caller) {
       const [key, newValue, seen] = [keyIn(request, 'key'), valueIn(request), revisionIn(request, 'seen')]
-      // A write without a lease would keep the key for ever. If the lease changes meanwhile, so does the revision.
+      // Writing without the lease would make the key permanent. If the lease changes in the meantime, so does the
+      // revision.
       const { entries } = await store.range(caller, { ...rangeOf(key), keysOnly: true })
       const { succeeded, revision, current } = await store.write(caller, {
         type: 'cas',
@@ -76,7 +77,7 @@ export function changingMethods({
         total: true,
       })
       if (added.entries.length > 0) return { succeeded: false, deleted: 0 }
-      // A transaction compares only so many keys. For a larger tree, the check above has to do.
+      // A transaction can compare only a limited number of keys. For a larger tree, the check above has to suffice.
       const noneAdded: Condition = { ...tree, subject: 'createRevision', comparison: 'less', with: later }
       const conditions = added.count < MOST_COMPARED_KEYS ? [noneAdded] : []
       const { succeeded, results } = await transact(caller, conditions, [

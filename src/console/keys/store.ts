@@ -8,7 +8,7 @@ import type { Consistency, ReadAnswer, ReadRequest } from '../../wire/reads.ts'
 import type { CommandResult, KeyEntry, Operation } from '../../wire/types.ts'
 import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
 
-/** A request waits this long for a leader, in milliseconds: enough for an election. */
+/** How long a request waits for a leader: long enough for an election. */
 const LEADER_WAIT_MS = 3000
 
 /** The range of all keys with a prefix. */
@@ -16,7 +16,7 @@ export function prefixRange(prefix: Uint8Array): KeyRange {
   return { from: prefix, to: prefixEnd(prefix) }
 }
 
-/** The store as the console asks it, with the caller's rights. All methods reject with a BalsaError. */
+/** The console's access to the store, with the caller's permissions. All methods reject with a BalsaError. */
 export class ConsoleStore {
   readonly #router: Router
   readonly #consistency: Consistency

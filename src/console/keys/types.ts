@@ -1,7 +1,7 @@
-/** Bytes as a string with one character for each. Such strings pass through JSON, and sort like the bytes. */
+/** Bytes as a string with one character per byte. Such strings survive JSON and sort in byte order. */
 export type Bytes = string
 
-/** A key as one change left it. A deletion has version 0. */
+/** The state of a key after one change. A deletion has version 0. */
 export interface KeyState {
   readonly key: Bytes
   readonly createRevision: number
@@ -16,7 +16,7 @@ export interface KeyValue extends KeyState {
   readonly base64: string
 }
 
-/** The keys that are the same up to a slash. */
+/** A group of keys that share a prefix ending in a slash. */
 export interface Folder {
   readonly key: Bytes
   readonly count: number
@@ -32,52 +32,55 @@ export interface KeyPage {
   readonly next?: Bytes | undefined
   /** The number of keys with the prefix that the caller may read. */
   readonly total: number
-  /** The caller may read only some of the keys that could have the prefix. */
+  /** True if the caller may read only part of the prefix's range. */
   readonly isRestricted: boolean
-  /** The caller may write all of them. */
+  /** True if the caller may write to the whole range. */
   readonly mayWrite: boolean
 }
 
-/** The outcome of changing a key. If it is not what was seen any more, nothing is done, and `current` is what it is. */
+/**
+ * The result of a conditional write. If the key has changed since it was seen, nothing is written and `current` holds
+ * its current state.
+ */
 export interface Attempt {
   readonly succeeded: boolean
   readonly revision: number
   readonly current?: KeyValue | undefined
 }
 
-/** The methods of the page Keys. `seen` is the `modRevision` that the user has looked at, or 0 for a missing key. */
+/** The methods of the Keys page. `seen` is the `modRevision` that the user last saw, or 0 for a missing key. */
 export interface KeysApi {
-  /** Lists nothing if the node has applied no entry since the answer whose `applied` is given. */
+  /** Omits the page if the node has applied no entries since the response that returned `applied`. */
   listKeys(request: { prefix: Bytes; from: Bytes; applied?: number | undefined }): {
     page?: KeyPage
     applied: number
   }
-  /** Searches one stretch of keys. So there can be a `next` even if there are few rows, or none. */
+  /** Searches a limited range of keys, so `next` may be set even if there are few or no rows. */
   searchKeys(request: { prefix: Bytes; from: Bytes; part: Bytes }): KeyPage & { searched: number }
-  /** Leaves the value out if the key is still as it was seen. */
+  /** Omits the value if the key has not changed since `seen`. */
   readKey(request: { key: Bytes; seen: number }): {
     entry?: KeyValue | 'unchanged' | undefined
     mayWrite: boolean
   }
-  /** Lists changes, from the revision `until` backwards; 0 for the newest. */
+  /** Lists changes backward from revision `until`, or from the newest if it is 0. */
   keyHistory(request: { key: Bytes; until: number }): {
     changes: KeyState[]
     more: boolean
     compactedRevision: number
   }
-  /** Reads a key before and after one of its changes. The side of a deletion is missing, and so is one that was compacted. */
+  /** Reads a key before and after one of its changes. A side is omitted if it is a deletion or was compacted. */
   keyChange(request: { key: Bytes; revision: number }): {
     before?: KeyValue | undefined
     after?: KeyValue | undefined
   }
-  /** Returns the milliseconds that each lease has left. */
+  /** Returns the remaining time of each lease, in milliseconds. */
   leaseTimes(request: { leases: string[] }): Record<string, number>
   saveKey(request: { key: Bytes; base64: string; seen: number }): Attempt
   deleteKey(request: { key: Bytes; seen: number }): Attempt
   countTree(request: { prefix: Bytes }): { count: number; revision: number }
   /** Deletes nothing if keys were added since they were counted at `revision`. */
   deleteTree(request: { prefix: Bytes; revision: number }): { succeeded: boolean; deleted: number }
-  /** Copies one part of the keys as they were at `revision`. `from` is empty at first, then the last `next`. */
+  /** Copies one batch of keys as of `revision`. `from` is empty on the first call, and then the previous `next`. */
   copyTree(request: { prefix: Bytes; to: Bytes; revision: number; from: Bytes }): {
     copied: number
     next?: Bytes | undefined

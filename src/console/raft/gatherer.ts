@@ -4,19 +4,19 @@ import type { UnaryMethod } from '../../wire/services.ts'
 import { identityOf, type Report } from './recorder.ts'
 import type { Election, ElectionEvent, RaftPicture, ShownNode } from './types.ts'
 
-/** All who ask within this time get the same picture, in milliseconds. So more tabs cost the other nodes nothing more. */
+/** Requests within this interval share one overview, so additional tabs add no load on the other nodes. */
 export const SHARED_MS = 400
 
 const SHOWN_ELECTIONS = 8
 
-/** Asks a node for its report, on the port for nodes. The answer is JSON, because it is only passed on to a browser. */
+/** Requests a node's report over the peer port. The response is JSON, because it is only forwarded to a browser. */
 export const REPORT: UnaryMethod<void, Report> = Object.freeze({
   path: '/balsa.console.v1.Raft/Report',
   requestSerialize: () => new Uint8Array(0),
   responseDeserialize: (bytes: Buffer) => JSON.parse(bytes.toString()) as Report,
 })
 
-/** Answers `REPORT`. */
+/** Handles `REPORT`. */
 export function reportHandler(report: () => Report): UnaryHandler {
   return (call) => call.answer(Buffer.from(JSON.stringify(report())))
 }
@@ -27,18 +27,21 @@ export interface Member extends Pick<ShownNode, 'id' | 'voter' | 'clientAddress'
 
 export interface GathererParts {
   readonly self: NodeId
-  /** Lists all nodes, this one included. */
+  /** Lists all nodes, including this one. */
   readonly members: () => readonly Member[]
-  /** Gets the report of a node. Rejects if it does not come soon. */
+  /** Fetches a node's report. Rejects after a short timeout. */
   readonly ask: (id: NodeId) => Promise<Report>
-  /** Returns milliseconds since 1970. */
+  /** Returns milliseconds since the Unix epoch. */
   readonly now: () => number
 }
 
-/** Puts the reports of all nodes together into one picture, on the clock of this node. It works only when asked. */
+/**
+ * Combines the reports of all nodes into one overview, with times converted to this node's clock. Runs only on
+ * demand.
+ */
 export class RaftGatherer {
   readonly #parts: GathererParts
-  /** The last report of each member, and by how much its clock is ahead. */
+  /** Each member's latest report, and how far ahead its clock is. */
   readonly #heard = new Map<NodeId, { readonly report: Report; readonly aheadMs: number }>()
   #last: { readonly picture: Promise<RaftPicture>; until: number } | undefined
 
@@ -75,8 +78,8 @@ export class RaftGatherer {
     try {
       const asked = now()
       const report = await ask(id)
-      // The report was made between question and answer. The estimate moves only if it contradicts that, so the times on
-      // the page do not jitter with the network.
+      // The report was created between the request and the response. The offset estimate changes only if it
+      // contradicts that, so network jitter does not affect the times on the page.
       const before = this.#heard.get(id)?.aheadMs ?? 0
       const aheadMs = Math.min(Math.max(before, report.now - now()), report.now - asked)
       this.#heard.set(id, { report: earlier(report, aheadMs), aheadMs })
@@ -91,7 +94,7 @@ export class RaftGatherer {
     for (const [id, { report }] of this.#heard) {
       for (const event of report.events) {
         const key = identityOf(event)
-        // The sender knows best when a message was sent.
+        // Prefer the sender's record of when a message was sent.
         if (event.node === id || !merged.has(key)) merged.set(key, event)
       }
     }
@@ -107,7 +110,7 @@ export class RaftGatherer {
   }
 }
 
-/** Moves all times of a report back. */
+/** Shifts all times in a report back by `ms`. */
 function earlier({ now, state, events }: Report, ms: number): Report {
   const entries = state.entries.map((entry) => ({
     ...entry,

@@ -5,13 +5,13 @@ import type { ConsoleCaller, ConsoleParts, Methods } from '../method.ts'
 import { type Member, RaftGatherer, REPORT } from './gatherer.ts'
 import { NODE_ACTIONS } from './types.ts'
 
-/** The picture does without a report that takes longer, in milliseconds. */
+/** A report that takes longer than this is left out of the overview. */
 const REPORT_MS = 750
 
-/** A node that is to end itself lives this much longer, so that the browser can move to another one, in milliseconds. */
+/** How long the serving node delays its own shutdown, so that the browser can switch to another node. */
 const FAREWELL_MS = 500
 
-/** Returns the methods of the page "Raft". */
+/** Returns the API methods for the Raft page. */
 export function raftMethods(parts: ConsoleParts): Methods<'raft' | 'controlNode'> {
   const { config, recorder, controlNode, channels, replica, clock } = parts
   const gatherer = new RaftGatherer({
@@ -22,7 +22,7 @@ export function raftMethods(parts: ConsoleParts): Methods<'raft' | 'controlNode'
     now: recorder.now,
   })
   const refusalOf = ({ isLoopback, user }: ConsoleCaller): Error | undefined => {
-    // The nodes of a local cluster listen only on loopback, but a proxy may lead there.
+    // The nodes of a local cluster listen only on loopback, but a proxy may forward to them.
     if (controlNode === undefined || !isLoopback)
       return new PermissionDeniedError(
         'nodes can be stopped and started only in a cluster from `balsa cluster start`, and only over loopback',
@@ -57,7 +57,7 @@ export function raftMethods(parts: ConsoleParts): Methods<'raft' | 'controlNode'
         throw new InvalidArgumentError(
           `${id} is the last node that can serve the console: start another one first`,
         )
-      // Nobody is left to be told of a failure. The page shows that the node still runs.
+      // There is no caller left to report a failure to. The page will show that the node is still running.
       clock.after(FAREWELL_MS, () => void controlNode!(id, action).catch(() => {}))
       return { moveTo: other.clientAddress }
     },

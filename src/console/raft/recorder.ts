@@ -7,18 +7,18 @@ import { decodeCommand } from '../../wire/command.ts'
 import type { Operation } from '../../wire/types.ts'
 import { type ElectionEvent, type ServerState, SHOWN_ENTRIES, STAGES, type StageTimes } from './types.ts'
 
-/** The most events that a node remembers. An election among three nodes has about ten on each. */
+/** The maximum number of events that a node keeps. A three-node election produces about ten per node. */
 export const KEPT_EVENTS = 128
 
-/** Entries are timed for this long after a report, in milliseconds. */
+/** How long entries are timed after each report. */
 export const WATCHED_MS = 3000
 
-/** A larger command is not decoded just for its name, in bytes. */
+/** Commands larger than this are not decoded just to get their name. */
 const LARGEST_DECODED = 16 * 1024
 
 type RecordedCore = Pick<RaftNode, 'newestEntries' | 'view'>
 
-/** A node's account of itself. All times are of its own clock. */
+/** A node's report of its own state. All times are from its own clock. */
 export interface Report {
   readonly now: number
   readonly state: ServerState
@@ -26,21 +26,22 @@ export interface Report {
 }
 
 /**
- * Records what goes into the core and comes out of it, for the console.
+ * Records the Raft core's inputs and outputs for the console.
  *
- * Elections are rare and over before anybody could look, so they are always recorded. Other steps are many, so it listens to them
- * only while reports are asked for, or while an election may still turn out to be needless.
+ * Elections are rare and finish before anyone could open the page, so they are always recorded. Other steps are
+ * frequent, so the recorder subscribes to them only while reports are being requested, or while an election may still
+ * prove unnecessary.
  */
 export class RaftRecorder {
-  /** The clock of the record, in milliseconds since 1970. */
+  /** The recorder's clock, in milliseconds since the Unix epoch. */
   readonly now: () => number
   readonly #id: string
   readonly #core: RecordedCore
   readonly #steps: ReplicaEvents['stepped']
   #unsubscribe: (() => void) | undefined
-  /** The oldest first. Repetitions are left out, or a node that campaigns alone would push out all the rest. */
+  /** Oldest first. Duplicates are dropped; otherwise, a node campaigning alone would evict all other events. */
   readonly #events = new Map<string, ElectionEvent>()
-  /** The terms of this node's last requests. A refusal does not say which term it is about. */
+  /** The terms of this node's latest requests. A rejection does not carry the term of the request. */
   readonly #asked = { preVoteReply: 0, voteReply: 0 }
   readonly #times = new Map<LogIndex, StageTimes>()
   #status: RoleStatus
@@ -88,7 +89,7 @@ export class RaftRecorder {
     }
   }
 
-  /** Returns the state and the events, and has entries timed for a while. */
+  /** Returns the state and events, and enables entry timing for a while. */
   report(): Report {
     const now = this.now()
     const view = this.#core.view()
@@ -106,14 +107,14 @@ export class RaftRecorder {
     return { now, state, events: [...this.#events.values()] }
   }
 
-  /** Both ends record a vote, so it is still known when one of them has died. */
+  /** Both sides record a vote, so it is still known if one of them goes down. */
   #recordMessage(message: Message, cause: Message | undefined): void {
     switch (message.type) {
       case 'preVote':
       case 'vote': {
         const { type, term, from: node, to: other } = message
         if (node === this.#id) this.#asked[`${type}Reply`] = term
-        // Only the sender of a pre-vote learns if it was needless, and can forget it then.
+        // Only the sender of a pre-vote learns that it was unnecessary, so only the sender can discard it.
         else if (type === 'preVote') return
         return this.#record({ type, term, node, other })
       }
@@ -146,7 +147,10 @@ export class RaftRecorder {
     else if (leader !== undefined) this.#record({ type: role, term, node, other: leader })
   }
 
-  /** The leader of `term` is alive after all. Forgets the pre-votes against it, which do not belong to the next election. */
+  /**
+   * The leader of `term` turned out to be alive. Discards the pre-votes against it, which are not part of the next
+   * election.
+   */
   #forgetAfter(term: number): void {
     for (const [key, event] of this.#events) if (event.term > term) this.#events.delete(key)
     this.#newestTerm = term
@@ -155,7 +159,7 @@ export class RaftRecorder {
   #record(event: Omit<ElectionEvent, 'at'>): void {
     const key = identityOf(event)
     const known = this.#events.get(key)
-    // Only a yes after a no is news.
+    // Record a duplicate only if a rejection has turned into a grant.
     if (known !== undefined && (known.granted || !event.granted)) return
     this.#newestTerm = Math.max(this.#newestTerm, event.term)
     this.#events.set(key, { ...event, at: this.now() })
@@ -172,7 +176,7 @@ export class RaftRecorder {
     }
     const reached = reachedIn(this.#core.view())
     const hidden = reached.appended - SHOWN_ENTRIES
-    // New entries replace those that had their indexes.
+    // New entries replace any at the same indexes.
     const kept = (write?.entries[0]?.index ?? Infinity) - 1
     if (write !== undefined)
       for (const index of this.#times.keys()) if (index <= hidden || index > kept) this.#times.delete(index)
@@ -188,7 +192,7 @@ export class RaftRecorder {
   }
 }
 
-/** Returns the same text for an event and its repetitions, whichever node has recorded them. */
+/** Returns a key that is the same for an event and its duplicates, regardless of which node recorded them. */
 export function identityOf({ term, type, node, other }: Omit<ElectionEvent, 'at'>): string {
   return JSON.stringify([term, type, node, other])
 }
@@ -227,6 +231,6 @@ function kindOf({ kind, data }: LogEntry): string {
     const { type } = decodeCommand(data).operation
     return SHORT_NAMES[type] ?? type
   } catch {
-    return KINDS[kind] // A command that cannot be read is for the state machine to report.
+    return KINDS[kind] // The state machine reports commands that cannot be decoded.
   }
 }

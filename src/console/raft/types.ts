@@ -1,44 +1,44 @@
-// The data of the page "Raft", for the node and the browser. Times are milliseconds since 1970. Nothing here holds a key, a
-// value or the name of a user.
+// The data for the Raft page, shared by the node and the browser. Times are in milliseconds since the Unix epoch.
+// Nothing here contains a key, a value or a user name.
 
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader'
 
 /** One step of an election. */
 export interface ElectionEvent {
-  /** The term that the election is for. During a pre-vote, nobody has entered it yet. */
+  /** The term that the election is for. During a pre-vote, no node has entered it yet. */
   readonly term: number
   readonly at: number
   /** A message, a new role, or the loss of the connection to the leader. */
   readonly type: 'preVote' | 'preVoteReply' | 'vote' | 'voteReply' | 'timeoutNow' | Role | 'leaderLost'
-  /** The node that acts. */
+  /** The acting node. */
   readonly node: string
-  /** The receiver of the message, or the leader that is followed or lost. */
+  /** The recipient of the message, or the leader that is followed or lost. */
   readonly other?: string | undefined
-  /** The answer in a reply. */
+  /** For a reply, whether the vote was granted. */
   readonly granted?: boolean | undefined
 }
 
 export interface Election {
   readonly term: number
   readonly winner?: string | undefined
-  /** In the order of their times. */
+  /** In chronological order. */
   readonly events: readonly ElectionEvent[]
 }
 
-/** The stages through which an entry goes on each node. */
+/** The stages that an entry goes through on each node. */
 export const STAGES = Object.freeze(['appended', 'stored', 'committed', 'applied'] as const)
 export type Stage = (typeof STAGES)[number]
 
-/** The times at which an entry reached its stages. They are taken only while somebody watches. */
+/** When an entry reached each stage. Recorded only while the page is open. */
 export type StageTimes = Partial<Record<Stage, number>>
 
-/** The number of entries at the end of each log that are shown. */
+/** The number of entries shown from the end of each log. */
 export const SHOWN_ENTRIES = 12
 
 export interface ShownEntry {
   readonly index: number
   readonly term: number
-  /** A word such as `put` or `no-op`. Empty if the entry is no longer in memory. */
+  /** A label such as `put` or `no-op`. Empty if the entry is no longer in memory. */
   readonly kind: string
   readonly times: StageTimes
 }
@@ -52,7 +52,7 @@ export interface ServerState {
   /** The index of the last entry that has reached each stage. */
   readonly reached: Readonly<Record<Stage, number>>
   readonly entries: readonly ShownEntry[]
-  /** Empty unless it leads. */
+  /** Empty unless the node is the leader. */
   readonly followers: readonly {
     readonly id: string
     readonly matchIndex: number
@@ -63,20 +63,20 @@ export interface ServerState {
 export interface ShownNode {
   readonly id: string
   readonly voter: boolean
-  /** Empty if it is not known. */
+  /** Empty if unknown. */
   readonly clientAddress: string
-  /** A `silent` node is connected but sends no report: it hangs, or runs an older release. */
+  /** A `silent` node is connected but sends no report: it is hung or running an older release. */
   readonly contact: 'up' | 'silent' | 'down'
-  /** Unless the node is up, the last state that was seen, if any. */
+  /** If the node is not up, its last known state, if any. */
   readonly state?: ServerState | undefined
 }
 
 export interface RaftPicture {
-  /** The node that has gathered it. */
+  /** The node that collected the reports. */
   readonly self: string
   readonly now: number
   readonly nodes: readonly ShownNode[]
-  /** The newest first. */
+  /** Newest first. */
   readonly elections: readonly Election[]
 }
 
@@ -85,9 +85,9 @@ export interface RaftAnswer extends RaftPicture {
   readonly mayControl: boolean
 }
 
-/** A leader that is told to `stop` hands over first. `crash` kills its process. */
+/** On `stop`, a leader transfers leadership first. `crash` kills the process. */
 export const NODE_ACTIONS = Object.freeze(['start', 'stop', 'crash'] as const)
 export type NodeAction = (typeof NODE_ACTIONS)[number]
 
-/** Starts or ends a node of a local cluster. Rejects with an error for the user. */
+/** Starts or stops a node of a local cluster. Rejects with a user-facing error. */
 export type ControlNode = (id: string, action: NodeAction) => Promise<void>

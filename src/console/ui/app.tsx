@@ -7,12 +7,12 @@ import { type Page, PAGES } from './pages.ts'
 import { href, type PageProps, useRoute } from './route.ts'
 import { Shortcuts } from './shortcuts.tsx'
 
-/** The interval at which the console checks that its node and its login are still there, in milliseconds. */
+/** How often the console checks that its node is reachable and its login is still valid. */
 const SESSION_MS = 3000
 
 const THEME = 'balsa-theme'
 
-/** The frame around the pages: navigation, login, and the state of the connection. */
+/** The application shell: navigation, login and connection status. */
 export function App() {
   const { data: session, error, reload } = useCall('session', {}, SESSION_MS)
   const { name, params } = useRoute()
@@ -22,13 +22,13 @@ export function App() {
   useLayoutEffect(() => {
     document.title = [page?.title, session?.clusterName, 'Balsa'].filter(Boolean).join(' · ')
   }, [page, session?.clusterName])
-  // Keyboards and screen readers continue in the new page.
+  // Move keyboard and screen reader focus to the new page.
   useLayoutEffect(() => {
     if (isAdmitted) main.current?.focus({ preventScroll: true })
   }, [page])
   const logOut = (): void => {
     setToken(undefined)
-    // Clears the screen even if the node is gone.
+    // Clears the screen even if the node is down.
     location.reload()
   }
   return (

@@ -1,12 +1,12 @@
 import { useEffect, useState } from 'preact/hooks'
 import type { AnswerOf, Api, Failure, RequestOf } from '../api.ts'
 
-/** A node that has not answered for this long is given up on, in milliseconds. */
+/** How long to wait for the node to respond. */
 const TIMEOUT_MS = 15_000
 
 const TOKEN = 'balsa-token'
 
-/** A failed call. The code is DISCONNECTED if no answer came, and then a write may have happened. */
+/** A failed call. The code is DISCONNECTED if there was no response, in which case a write may have been applied. */
 export class CallError extends Error {
   readonly code: Failure['code'] | 'DISCONNECTED'
   readonly reason: Failure['reason']
@@ -25,13 +25,16 @@ export class CallError extends Error {
   }
 }
 
-/** Logs this tab in or out. Unlike a cookie, the token is never sent to the host's other ports, and ends with the tab. */
+/**
+ * Logs this tab in or out. Unlike a cookie, the token is never sent to other ports on the host, and is discarded when
+ * the tab closes.
+ */
 export function setToken(token: string | undefined): void {
   if (token === undefined) sessionStorage.removeItem(TOKEN)
   else sessionStorage.setItem(TOKEN, token)
 }
 
-/** Calls a method of the node that served the page. Rejects with a CallError. */
+/** Calls a method on the node that served the page. Rejects with a CallError. */
 export async function call<Name extends keyof Api>(
   name: Name,
   request: RequestOf<Name>,
@@ -55,7 +58,7 @@ export async function call<Name extends keyof Api>(
       failure = (await response.json()) as Failure
     else if (response.status === 403) failure = { code: 'PERMISSION_DENIED', message: await response.text() }
   } catch {
-    // Browsers do not say why a request failed.
+    // Browsers do not expose why a request failed.
   }
   throw new CallError(
     failure ?? { code: 'DISCONNECTED', message: 'the node is not responding', outcomeUnknown: true },
@@ -63,15 +66,15 @@ export async function call<Name extends keyof Api>(
 }
 
 export interface Called<Answer> {
-  /** The last answer to this request. It stays while later calls fail. */
+  /** The latest response to this request. Retained while later calls fail. */
   readonly data?: Answer | undefined
-  /** The error of the last call. */
+  /** The error from the latest call. */
   readonly error?: CallError | undefined
-  /** Calls again at once. */
+  /** Repeats the call immediately. */
   readonly reload: () => void
 }
 
-/** Calls a method whenever the request changes and, with `everyMs`, at that interval. A hidden tab does not poll. */
+/** Calls a method whenever the request changes, and also every `intervalMs` if given. A hidden tab does not poll. */
 export function useCall<Name extends keyof Api>(
   name: Name,
   request: RequestOf<Name>,
@@ -102,14 +105,14 @@ export function useCall<Name extends keyof Api>(
 }
 
 /**
- * Waits for the next poll of those at this interval, and then until the tab is visible. All tabs poll at the same moments, so
- * that the node wakes up once for them.
+ * Waits for the next multiple of the interval, and then until the tab is visible. All tabs poll at the same times, so
+ * the node wakes up only once for all of them.
  */
 export async function nextPoll(everyMs: number): Promise<void> {
   await pause(everyMs - (Date.now() % everyMs))
 }
 
-/** Waits for so many milliseconds, and then until the tab is visible. */
+/** Waits for `ms` milliseconds, and then until the tab is visible. */
 export async function pause(ms: number): Promise<void> {
   await new Promise((resolve) => setTimeout(resolve, ms))
   if (document.hidden)

@@ -1,7 +1,7 @@
 import type { ComponentChildren } from 'preact'
 import { useId, useLayoutEffect, useRef } from 'preact/hooks'
 
-/** Shows an error, if there is one, and has screen readers announce it. */
+/** Shows an error, if any, and announces it to screen readers. */
 export function Problem({ error }: { readonly error: Error | undefined }) {
   return error === undefined ? null : (
     <p class="notice bad" role="alert">
@@ -16,7 +16,7 @@ interface DialogProps {
   readonly children: ComponentChildren
 }
 
-/** A modal dialog, open for as long as it is rendered. The browser traps the focus, and returns it afterwards. */
+/** A modal dialog that stays open while it is rendered. The browser traps focus, and restores it afterward. */
 export function Dialog({ title, onClose, children }: DialogProps) {
   const ref = useRef<HTMLDialogElement>(null)
   const id = useId()

@@ -3,7 +3,7 @@ import type { Session } from '../api.ts'
 import { call, setToken } from './calls.ts'
 import { Problem } from './components.tsx'
 
-/** Asks for a user and a password, but only where nobody can overhear them. */
+/** Prompts for a user name and password, but only over a secure connection. */
 export function Login({ session, onLogin }: { readonly session: Session; readonly onLogin: () => void }) {
   const [error, setError] = useState<Error>()
   if (session.access === 'insecure')

@@ -1,4 +1,4 @@
-// First, so that the styles of the pages override it.
+// Imported first, so that page styles override it.
 import './base.css'
 import { render } from 'preact'
 import { App } from './app.tsx'

@@ -5,16 +5,16 @@ import { RaftPage } from './raft/page.tsx'
 import type { PageProps } from './route.ts'
 
 export interface Page {
-  /** Its name in addresses: `#/NAME?PARAMETERS`. */
+  /** The page's name in URLs: `#/NAME?PARAMETERS`. */
   readonly name: string
   readonly title: string
-  /** The key that opens it after `g`. A page without one is not in the navigation. */
+  /** The shortcut key that opens the page after `g`. Pages without one are hidden from the navigation. */
   readonly key?: string
   /** Renders the content of `<main>`, with one `<h1>`. */
   readonly View: ComponentType<PageProps>
 }
 
-/** The pages in the order of the navigation. The console opens with the first. */
+/** The pages in navigation order. The first is the default. */
 export const PAGES: readonly Page[] = [
   { name: 'cluster', title: 'Cluster', key: 'c', View: ClusterPage },
   { name: 'keys', title: 'Keys', key: 'k', View: KeysPage },

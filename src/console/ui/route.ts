@@ -6,7 +6,7 @@ export interface PageProps {
   readonly session: Session
 }
 
-/** Returns the address of a page. It is a fragment, so the names of keys stay out of the logs of proxies. */
+/** Returns a page's URL. It is a fragment, which keeps key names out of proxy logs. */
 export function href(page: string, params: Readonly<Record<string, string>> = {}): string {
   const query = new URLSearchParams(params).toString().replaceAll('%2F', '/')
   return query === '' ? `#/${page}` : `#/${page}?${query}`

@@ -3,7 +3,7 @@ import { Dialog } from './components.tsx'
 import { PAGES } from './pages.ts'
 import { href } from './route.ts'
 
-/** Listens for the keyboard shortcuts, and shows a button that lists them. */
+/** Handles the keyboard shortcuts, and shows a button that lists them. */
 export function Shortcuts() {
   const [isOpen, setOpen] = useState(false)
   useLayoutEffect(() => {

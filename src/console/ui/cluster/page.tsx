@@ -14,7 +14,7 @@ import { Problem } from '../components.tsx'
 import { Plots, Swatch } from './plots.tsx'
 import { type Seen, useCluster } from './use-cluster.ts'
 
-/** The page Cluster: the nodes, their health and their load. */
+/** The Cluster page: the nodes, their health and their load. */
 export function ClusterPage() {
   const { overview, error } = useCluster()
   const isLost = overview !== undefined && error?.code === 'DISCONNECTED'
@@ -40,7 +40,7 @@ export function ClusterPage() {
 function Summary({ overview }: { readonly overview: Seen }) {
   const leader = overview.nodes.find(({ id, reachable }) => id === overview.leader && reachable)
   const tone = overview.problems.length === 0 ? 'good' : 'warn'
-  // The problems of a node are on its card.
+  // Node-specific problems are shown on the node's card.
   const problems = overview.problems.filter(({ node }) => node === undefined)
   return (
     <div role="status">

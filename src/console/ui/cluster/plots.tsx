@@ -16,15 +16,15 @@ const TITLES: Readonly<Record<Figure, string>> = Object.freeze({
 
 const MINUTE_MS = 60_000
 
-/** A line breaks where a node has no sample for this long, in milliseconds. */
+/** A line is broken where a node has no samples for this long. */
 const GAP_MS = 3500
 
 /** The number of line styles in cluster.css. */
 const STYLES = 7
 
-/** Plots each figure with a line for each node. Pointing at a moment shows its values in all plots. */
+/** Plots each metric with one line per node. Hovering over a point in time shows its values in all plots. */
 export function Plots({ overview }: { readonly overview: Seen }) {
-  // The plots of a new cluster would be nearly empty over five minutes.
+  // For a new cluster, a five-minute plot would be nearly empty.
   const [spanMs, setSpanMs] = useState(() =>
     [...overview.samples.values()].some(([first]) => first && overview.at - first.at > 2 * MINUTE_MS)
       ? ACTIVITY_KEPT_MS
@@ -56,7 +56,7 @@ export function Plots({ overview }: { readonly overview: Seen }) {
   )
 }
 
-/** Shows the style of a node's lines. */
+/** Shows a node's line style. */
 export function Swatch({ index }: { readonly index: number }) {
   return (
     <svg class="cluster-swatch" aria-hidden="true">
@@ -132,7 +132,7 @@ function Plot({ figure, overview, spanMs, hoverAgeMs, onHover }: PlotProps) {
   )
 }
 
-/** Rounds up to a number that reads well on an axis. */
+/** Rounds up to a convenient axis maximum. */
 function axisEnd(peak: number, figure: Figure): number {
   const least = Math.max(peak, 10)
   if (figure === 'memoryBytes') return 2 ** Math.ceil(Math.log2(least))

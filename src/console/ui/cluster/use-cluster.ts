@@ -2,23 +2,23 @@ import { useEffect, useState } from 'preact/hooks'
 import { type ClusterOverview, type Sample, withActivity } from '../../cluster/messages.ts'
 import { call, type CallError, nextPoll } from '../calls.ts'
 
-/** The time between two requests, in milliseconds: short enough to see a dead node within a second. */
+/** The polling interval: short enough to show a failed node within a second. */
 const POLL_MS = 800
 
-/** The serving node counts as lost if it does not answer in this time, in milliseconds. */
+/** The serving node is considered disconnected if it does not respond within this time. */
 const LOST_MS = 3000
 
-/** Requests overlap by this many milliseconds, so that a slow network leaves no gap in the plots. */
+/** Requests overlap by this much, so that a slow network leaves no gaps in the plots. */
 const OVERLAP_MS = 300
 
-/** The last answer, with the activity of all answers so far. */
+/** The latest response, with the activity accumulated from all responses. */
 export interface Seen extends ClusterOverview {
-  /** In milliseconds since 1970. */
+  /** In milliseconds since the Unix epoch. */
   readonly at: number
   readonly samples: ReadonlyMap<string, readonly Sample[]>
 }
 
-/** Follows the cluster. After the first answer, it asks only for new activity. */
+/** Polls the cluster. After the first response, it requests only new activity. */
 export function useCluster(): { readonly overview?: Seen; readonly error?: CallError } {
   const [state, setState] = useState<ReturnType<typeof useCluster>>({})
   useEffect(() => {

@@ -1,18 +1,18 @@
 import type { Bytes, KeyState } from '../../keys/types.ts'
 import { hexOf, INVISIBLE, utf8Of } from './bytes.ts'
 
-// The commands that do what the buttons do, for a POSIX shell.
+// The POSIX shell commands that are equivalent to the buttons.
 
-/** A command, and where it differs from the button. */
+/** A command, with a note on how it differs from the button. */
 export interface Equivalent {
   readonly line: string
   readonly note?: string | undefined
 }
 
-/** A value of more bytes is left out of the command. */
+/** Values larger than this are left out of the command. */
 const LONGEST_VALUE = 16 * 1024
 
-/** Sets a key if it is still as it was seen. */
+/** Sets a key if it has not changed since it was seen. */
 export function saveCommand(key: Bytes, value: Bytes, seen: KeyState | undefined): Equivalent {
   const isLong = value.length > LONGEST_VALUE
   if (seen?.lease !== undefined && !isLong && isTypable(key) && isTypable(value))
@@ -23,7 +23,7 @@ export function saveCommand(key: Bytes, value: Bytes, seen: KeyState | undefined
   return { line: `${command(cas, key)} - < ${isTypable(key) ? 'VALUE_FILE' : 'HEX_FILE'}`, note }
 }
 
-/** Deletes a key if it is still as it was seen. */
+/** Deletes a key if it has not changed since it was seen. */
 export function deleteCommand(seen: KeyState): Equivalent {
   if (isTypable(seen.key)) return transaction(seen, { delete: utf8Of(seen.key) })
   const note = 'Unlike the button, this command deletes the key even if it has changed.'
@@ -54,7 +54,7 @@ function command(head: string, ...operands: Bytes[]): string {
   return `balsa ${head} ${words.map(quoted).join(' ')}`
 }
 
-/** True if the bytes can be pasted into a terminal as they are. A single dash would mean standard input. */
+/** True if the bytes can be pasted into a terminal as is. A single dash would mean standard input. */
 function isTypable(bytes: Bytes): boolean {
   return bytes !== '-' && utf8Of(bytes)?.replaceAll('\n', '').search(INVISIBLE) === -1
 }

@@ -4,26 +4,26 @@ import type { CallError } from '../calls.ts'
 import { Dialog, Problem } from '../components.tsx'
 import type { Equivalent } from './commands.ts'
 
-/** The ways in which a dialog that changes keys can close. */
+/** The callbacks for closing a dialog that modifies keys. */
 export interface Ending {
-  /** Keys were changed, as the message says. */
+  /** Called after keys were modified, with a message that describes the change. */
   readonly onDone: (message: string) => void
   readonly onClose: () => void
 }
 
 interface ConfirmProps extends Ending {
   readonly title: string
-  /** The text of the button. */
+  /** The button label. */
   readonly action: string
   readonly isDestructive?: boolean
   /** Undefined while the change cannot be made. */
   readonly command: Equivalent | undefined
-  /** Makes the change. Resolves to a message, or to undefined if the user has to look again. */
+  /** Applies the change. Resolves to a message, or to undefined if the user has to review it again. */
   readonly run: () => Promise<string | undefined>
   readonly children: ComponentChildren
 }
 
-/** A dialog that shows a change before it is made, with the command for it beside the button. */
+/** A dialog that previews a change, with the equivalent command next to the button. */
 export function Confirm({
   title,
   action,
@@ -38,7 +38,7 @@ export function Confirm({
   const [error, setError] = useState<CallError>()
   const isDisabled = isBusy || command === undefined
   const confirm = async ({ detail: clicks }: MouseEvent): Promise<void> => {
-    // The second half of a double click would confirm a conflict that nobody has seen.
+    // The second click of a double-click would confirm a conflict that the user has not seen.
     if (isDisabled || clicks > 1) return
     setBusy(true)
     setError(undefined)

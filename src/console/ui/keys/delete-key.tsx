@@ -6,7 +6,10 @@ import { deleteCommand } from './commands.ts'
 import { Confirm, type Ending } from './confirm.tsx'
 import { Difference } from './difference.tsx'
 
-/** A dialog that deletes a key, if it is still as it was seen. Otherwise it shows what has changed, and asks again. */
+/**
+ * A dialog that deletes a key if it has not changed. Otherwise, it shows what changed and asks for confirmation
+ * again.
+ */
 export function DeleteKey({ seen: first, ...ending }: Ending & { seen: KeyValue }) {
   const [seen, setSeen] = useState(first)
   const run = async (): Promise<string | undefined> => {

@@ -5,11 +5,11 @@ import { textOf } from './bytes.ts'
 import { formatted, hexDump } from './formats.ts'
 import { counted } from './words.ts'
 
-/** The limits that keep a tab responsive: changed lines, and characters of all lines together. */
+/** Limits that keep the tab responsive: changed lines, and total characters. */
 const MOST_CHANGES = 1000
 const MOST_CHARACTERS = 100_000
 
-/** The lines in which two values differ, with some around them. */
+/** A line diff of two values, with context. */
 export function Difference({ before, after, label }: { before: Bytes; after: Bytes; label: string }) {
   const lines = useMemo(() => linesOf(before, after), [before, after])
   if (before === after) return <p class="keys-empty">The values are identical.</p>
@@ -40,7 +40,7 @@ function linesOf(before: Bytes, after: Bytes): string[] | undefined {
   return lines && lines.join('').length <= MOST_CHARACTERS ? lines : undefined
 }
 
-/** JSON is often one long line. So it is compared in its formatted form, unless that hides the whole change. */
+/** JSON is often one long line, so it is formatted before diffing, unless that would hide the entire change. */
 function comparable(values: Bytes[]): (string | undefined)[] {
   const texts = values.map(textOf)
   if (texts.includes(undefined)) return values.map((value) => hexDump(value).slice(0, -1))

@@ -11,23 +11,25 @@ import { Choice } from './value.tsx'
 
 interface EditorProps extends Ending {
   readonly title: string
-  /** The key or, of a new one, its beginning. */
+  /** The key or, for a new key, its initial prefix. */
   readonly name: Bytes
   readonly isNew?: boolean
-  /** The value to begin with. */
+  /** The initial value. */
   readonly value: Bytes
-  /** The key as the user has seen it; undefined if it did not exist. */
+  /** The key as the user last saw it, or undefined if it did not exist. */
   readonly seen?: KeyValue | undefined
 }
 
-/** A value in a text area. That turns all line breaks into LF, so the original kind is kept apart. */
+/** A value in a text area. Text areas normalize line breaks to LF, so the original style is stored separately. */
 interface Draft {
   readonly notation: 'Text' | 'Hex'
   readonly text: string
   readonly lineBreak: string
 }
 
-/** A dialog that sets a key, if it is still as it was seen. Otherwise it shows both versions, and asks again. */
+/**
+ * A dialog that sets a key if it has not changed. Otherwise, it shows both versions and asks for confirmation again.
+ */
 export function Editor({ title, name, isNew, value: original, seen: first, ...ending }: EditorProps) {
   const [typedName, setName] = useState(escapeKey(name))
   const [draft, setDraft] = useState(() => draftOf(original))
@@ -127,7 +129,7 @@ export function Editor({ title, name, isNew, value: original, seen: first, ...en
   )
 }
 
-/** Falls back to hexadecimal digits for a value that would not survive as text. */
+/** Falls back to hex for a value that would not round-trip as text. */
 function draftOf(value: Bytes, notation: Draft['notation'] = 'Text'): Draft {
   const text = textOf(value)?.replace(/\r\n?/g, '\n') ?? ''
   const draft: Draft = { notation, text, lineBreak: value.includes('\r') ? '\r\n' : '\n' }
@@ -143,7 +145,7 @@ function valueOf({ notation, text, lineBreak }: Draft): Bytes | undefined {
   return notation === 'Hex' ? fromHex(text) : bytesOf(text.replaceAll('\n', lineBreak))
 }
 
-/** Keeps a reload or a stray Escape from discarding what was typed. */
+/** Prevents a reload or an accidental Escape from discarding unsaved edits. */
 function useGuard(isDirty: boolean): void {
   useEffect(() => {
     if (!isDirty) return

@@ -2,17 +2,17 @@ import { isCollection, parseAllDocuments, visit } from 'yaml'
 import type { Bytes } from '../../keys/types.ts'
 import { arrayOf, hexOf, textOf } from './bytes.ts'
 
-/** The ways to show a value. */
+/** The display formats for a value. */
 export const FORMATS = ['Text', 'JSON', 'YAML', 'Bytes'] as const
 export type Format = (typeof FORMATS)[number]
 
-/** YAML is slow to parse. More characters than this would freeze the tab. */
+/** YAML is slow to parse. Longer text would freeze the tab. */
 const LONGEST_YAML = 128 * 1024
 
-/** Deeper levels are not indented further: the spaces would grow with the square of a value's size. */
+/** Indentation stops at this depth. Otherwise, whitespace could grow quadratically with the size of the value. */
 const DEEPEST = 24
 
-/** Guesses the format of a value. Nearly any text is valid YAML, so it also has to look like it. */
+/** Guesses the format of a value. Almost any text is valid YAML, so it must also look like YAML. */
 export function formatOf(value: Bytes): Format {
   const text = textOf(value)
   if (text === undefined) return 'Bytes'
@@ -22,7 +22,7 @@ export function formatOf(value: Bytes): Format {
 
 type Formatted = { readonly text: string } | { readonly problem: string }
 
-/** Writes a value in a format, or says why that is not possible. */
+/** Formats a value, or explains why it cannot be formatted. */
 export function formatted(value: Bytes, format: Format): Formatted {
   if (format === 'Bytes') return { text: hexDump(value) }
   const text = new TextDecoder().decode(arrayOf(value))
@@ -38,7 +38,10 @@ function jsonProblem(text: string): string | undefined {
   }
 }
 
-/** Changes only the space between tokens. Parsing and printing would round large numbers, and drop repeated names. */
+/**
+ * Changes only the whitespace between tokens. Parsing and reserializing would round large numbers and drop duplicate
+ * keys.
+ */
 function asJson(text: string): Formatted {
   const problem = jsonProblem(text)
   if (problem !== undefined) return { problem }
@@ -56,7 +59,7 @@ function asJson(text: string): Formatted {
 function asYaml(text: string): Formatted {
   if (text.length > LONGEST_YAML) return { problem: 'This value is too large to format as YAML.' }
   try {
-    // With this schema, all scalars stay as they were written.
+    // This schema preserves all scalars as written.
     const documents = parseAllDocuments(text, { schema: 'failsafe', uniqueKeys: false, logLevel: 'error' })
     for (const document of documents) {
       if (document.errors[0]) throw document.errors[0]
@@ -70,7 +73,7 @@ function asYaml(text: string): Formatted {
   }
 }
 
-/** Writes lines of 16 bytes: their offset, their digits, and those that are ASCII. */
+/** Formats 16 bytes per line: offset, hex digits and printable ASCII. */
 export function hexDump(value: Bytes): string {
   return value.replace(/[^]{1,16}/g, (line, at: number) => {
     const offset = at.toString(16).padStart(6, '0')

@@ -9,19 +9,19 @@ import { Choice, Value } from './value.tsx'
 
 interface HistoryProps {
   readonly name: Bytes
-  /** The revision of the key's present value, if it has one. */
+  /** The revision of the key's current value, if it has one. */
   readonly current: number | undefined
   /** Undefined if the user may not write the key. */
   readonly onRestore: ((old: KeyValue) => void) | undefined
 }
 
-/** The changes of a key, the newest first, and what one of them did. */
+/** The changes to a key, newest first, with the details of the selected one. */
 export function History(props: HistoryProps) {
   const [pages, setPages] = useState([0])
   const { data, error } = useCall('keyHistory', { key: props.name, until: pages.at(-1)! }, POLL_MS)
   const { changes = [], more = false, compactedRevision = 0 } = data ?? {}
   const [chosen, choose] = useState<number>()
-  // The choice stays when newer changes come: somebody is reading it.
+  // Keep the selection when newer changes arrive, since the user may be reading it.
   useLayoutEffect(() => choose((before) => before ?? changes[0]?.modRevision), [data])
   return (
     <>
@@ -63,7 +63,7 @@ function Change({ name, revision, current, onRestore }: HistoryProps & { revisio
   const { data, error } = useCall('keyChange', { key: name, revision })
   const [view, setView] = useState('Diff')
   const { before, after } = data ?? {}
-  // For a deletion, people want the value that was lost.
+  // For a deletion, show the value that was deleted.
   const entry = after ?? before
   if (entry === undefined) return <Problem error={error} />
   const isComparable = before !== undefined || entry.version === 1

@@ -10,7 +10,7 @@ import { linkTo, type Place } from './place.ts'
 import { Value } from './value.tsx'
 import { timeLeft } from './words.ts'
 
-/** A key as it is now, or its history. Nothing can be changed here without a dialog. */
+/** A key's current value or its history. Every change goes through a dialog. */
 export function KeyView({
   place,
   writes,
@@ -27,7 +27,7 @@ export function KeyView({
   const [editing, edit] = useState<{ title: string; value: Bytes; seen: KeyValue | undefined }>()
   const [deleting, setDeleting] = useState<KeyValue>()
   const heading = useRef<HTMLHeadingElement>(null)
-  // Spares the keyboard the rest of the list.
+  // Saves keyboard users from tabbing through the rest of the list.
   useLayoutEffect(() => heading.current?.focus(), [])
   const name = escapeKey(place.key)
   const isHistory = place.view === 'history'

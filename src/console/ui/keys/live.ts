@@ -3,12 +3,15 @@ import type { AnswerOf } from '../../api.ts'
 import { type Bytes, type KeyPage, type KeyValue, PAGE_ROWS } from '../../keys/types.ts'
 import { call, nextPoll, pause } from '../calls.ts'
 
-// The page's polls that `useCall` cannot do, because each request depends on the answer before it.
+// Polling that `useCall` cannot handle, because each request depends on the previous response.
 
-/** The interval at which keys are read again, in milliseconds. */
+/** How often keys are refreshed. */
 export const POLL_MS = 1000
 
-/** A search rests this many times as long as it took, so that an open tab keeps a node busy for 0.2 % of the time at most. */
+/**
+ * A search waits this many times its own duration before repeating, so an open tab keeps a node busy at most 0.2% of
+ * the time.
+ */
 const SEARCH_REST = 500
 
 interface Live<Shown> {
@@ -16,14 +19,16 @@ interface Live<Shown> {
   readonly error?: Error | undefined
 }
 
-/** Reads once, passes what it finds to `show`, and may resolve to milliseconds of rest before the next poll. */
+/**
+ * Reads once and passes the result to `show`. May resolve to an extra delay before the next poll, in milliseconds.
+ */
 type Poll<Shown> = (
   show: (shown: Shown) => void,
   signal: AbortSignal,
   last: Shown | undefined,
 ) => Promise<number | void>
 
-/** Polls for as long as `subject` stays the same, and at once when the number of the user's `writes` changes. */
+/** Polls as long as `subject` is unchanged, and immediately whenever the user's `writes` count changes. */
 function useLive<Shown>(subject: unknown[], writes: number, poll: Poll<Shown> | undefined): Live<Shown> {
   const id = JSON.stringify(subject)
   const [state, setState] = useState<Live<Shown> & { id: string }>({ id })
@@ -48,7 +53,10 @@ function useLive<Shown>(subject: unknown[], writes: number, poll: Poll<Shown> | 
   return live
 }
 
-/** Follows a page of the tree or, with a `part`, of the keys that contain it. `searched` is there until the search has ended. */
+/**
+ * Polls a page of the tree or, if `part` is given, of the keys that contain it. `searched` is set until the search
+ * finishes.
+ */
 export function useKeyPage(prefix: Bytes, part: Bytes, from: Bytes, writes: number) {
   return useLive<KeyPage & { searched?: number | undefined; applied?: number }>(
     [prefix, part, from],
@@ -80,7 +88,7 @@ export function useKeyPage(prefix: Bytes, part: Bytes, from: Bytes, writes: numb
   )
 }
 
-/** Follows a key. Its value is sent only when it has changed. */
+/** Polls a key. Its value is sent only when it has changed. */
 export function useKey(key: Bytes, writes: number) {
   return useLive<{ entry: KeyValue | undefined; mayWrite: boolean }>(
     [key],
@@ -92,7 +100,10 @@ export function useKey(key: Bytes, writes: number) {
   )
 }
 
-/** Follows the milliseconds that leases have left. Only the leader knows them, so there are none while it does not answer. */
+/**
+ * Polls the remaining time of leases, in milliseconds. Only the leader knows it, so the result is empty while the
+ * leader is unreachable.
+ */
 export function useLeaseTimes(ids: readonly (string | undefined)[]): Record<string, number> {
   const leases = [...new Set(ids)].filter((id) => id !== undefined)
   const poll: Poll<Record<string, number>> = async (show, signal) => {

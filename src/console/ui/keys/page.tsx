@@ -7,7 +7,7 @@ import { KeyView } from './key.tsx'
 import { linkTo, type Place, placeOf } from './place.ts'
 import { Tree } from './tree.tsx'
 
-/** The page Keys: the tree, and beside it the key that is open. */
+/** The Keys page: the tree, with the open key next to it. */
 export function KeysPage({ params }: PageProps) {
   const place = placeOf(params)
   const [isAdding, setAdding] = useState(false)

@@ -2,20 +2,19 @@ import type { Bytes } from '../../keys/types.ts'
 import { href } from '../route.ts'
 import { unescapeKey, escapeKey } from './bytes.ts'
 
-/** The state of the page that is in its address, so that links and the back button work. An empty field is not set. */
+/** The page state that is kept in the URL, so that links and the back button work. An empty field is unset. */
 export interface Place {
   readonly prefix: Bytes
   /** The text that keys must contain. */
   readonly part: Bytes
-  /** The beginning of the page. */
+  /** The key at which the current page of results starts. */
   readonly from: Bytes
-  /** The key that is open. */
+  /** The open key. */
   readonly key: Bytes
-  /** `history`, or else the value is shown. */
+  /** `history` shows the history; anything else shows the value. */
   readonly view: string
 }
 
-/** Reads an address. */
 export function placeOf(params: URLSearchParams): Place {
   const field = (name: keyof Place): Bytes => unescapeKey(params.get(name) ?? '')
   return {
@@ -27,7 +26,7 @@ export function placeOf(params: URLSearchParams): Place {
   }
 }
 
-/** Writes an address. */
+/** Builds the URL for a page state. */
 export function linkTo(place: Partial<Place>): string {
   const fields = Object.entries(place).filter(([, bytes]) => bytes !== '')
   return href('keys', Object.fromEntries(fields.map(([name, bytes]) => [name, escapeKey(bytes)])))

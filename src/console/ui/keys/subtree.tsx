@@ -8,7 +8,7 @@ import { copyTreeCommand, deleteTreeCommand } from './commands.ts'
 import { Confirm, type Ending } from './confirm.tsx'
 import { counted } from './words.ts'
 
-/** A dialog that counts the keys with a prefix, and deletes them unless more have come since. */
+/** A dialog that counts the keys under a prefix, and deletes them unless more have been added since. */
 export function DeleteTree({ prefix, ...ending }: Ending & { prefix: Bytes }) {
   const { data: tree, error, reload } = useCall('countTree', { prefix })
   const [hasGrown, setGrown] = useState(false)
@@ -41,7 +41,7 @@ export function DeleteTree({ prefix, ...ending }: Ending & { prefix: Bytes }) {
   )
 }
 
-/** A dialog that counts the keys with a prefix, and copies them, part by part, as they were then. */
+/** A dialog that counts the keys under a prefix, and copies them in batches as of that revision. */
 export function CopyTree({ prefix, onDone, onClose }: Ending & { prefix: Bytes }) {
   const { data: tree, error } = useCall('countTree', { prefix })
   const [name, setName] = useState('')

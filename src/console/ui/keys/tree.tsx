@@ -7,10 +7,10 @@ import { folderOf, linkTo, type Place } from './place.ts'
 import { CopyTree, DeleteTree } from './subtree.tsx'
 import { counted, timeLeft } from './words.ts'
 
-/** A row shows this many characters of a key. */
+/** The maximum number of characters of a key to show in a row. */
 const LONGEST_NAME = 300
 
-/** One page of a folder, or of the results of a search. */
+/** One page of a folder or of search results. */
 export function Tree({
   place,
   writes,
@@ -24,7 +24,7 @@ export function Tree({
   const { shown: page, error } = useKeyPage(prefix, part, from, writes)
   const [action, setAction] = useState<{ Dialog: typeof CopyTree; prefix: Bytes }>()
   const here = linkTo({ prefix, part, from })
-  // The beginning of the page that led to each page.
+  // Maps each page to the start of the page before it.
   const previous = useRef(new Map<string, Bytes>()).current
   const turnTo = (from: Bytes): void => location.assign(linkTo({ ...place, from }))
   const forward = (next: Bytes): void => {
@@ -109,7 +109,7 @@ function Rows({ rows, place }: { rows: KeyPage['rows']; place: Place }) {
   const times = useLeaseTimes(rows.map((row) => ('count' in row ? undefined : row.lease)))
   const [atFirst] = useState(() => new Set(rows.map((row) => JSON.stringify(row))))
   const list = useRef<HTMLUListElement>(null)
-  // Opening a folder removes the link that had the focus.
+  // Opening a folder removes the link that had focus.
   useLayoutEffect(() => {
     if (document.activeElement === document.body && place.prefix !== '' && place.key === '')
       list.current?.querySelector('a')?.focus({ preventScroll: true })

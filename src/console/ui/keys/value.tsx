@@ -4,16 +4,16 @@ import { arrayOf } from './bytes.ts'
 import { type Format, formatOf, FORMATS, formatted } from './formats.ts'
 import { counted } from './words.ts'
 
-/** A value is shown in pieces of this many characters. A browser takes seconds to lay out a megabyte. */
+/** Values are shown this many characters at a time, because a browser takes seconds to lay out a megabyte. */
 const PIECE = 32 * 1024
 
-/** The names in a document, as the first group. */
+/** Patterns whose first group captures a property name. */
 const NAMES: Partial<Record<Format, RegExp>> = {
   JSON: /(^ *"[^"\\\n]*(?:\\.[^"\\\n]*)*"):/m,
   YAML: /(^[ -]{0,80}[\w"][\w./"-]*):(?=\s)/m,
 }
 
-/** A value to look at, in the format that it seems to have or in another one. */
+/** Displays a value in its detected format, or in one that the user selects. */
 export function Value({ value, fileName }: { value: Bytes; fileName: string }) {
   const [chosen, choose] = useState<Format>()
   const [length, setLength] = useState(PIECE)
@@ -56,7 +56,7 @@ function download(value: Bytes, fileName: string): void {
   URL.revokeObjectURL(href)
 }
 
-/** A row of buttons, of which one is pressed. */
+/** A group of toggle buttons, one of which is selected. */
 export function Choice<Option extends string>(props: {
   label: string
   options: readonly Option[]

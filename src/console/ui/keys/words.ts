@@ -1,9 +1,9 @@
-/** Writes a number of things, such as "1,200 keys". */
+/** Formats a count with its noun, such as "1,200 keys". */
 export function counted(count: number, thing: string): string {
   return `${count.toLocaleString('en')} ${thing}${count === 1 ? '' : 's'}`
 }
 
-/** Writes the time of a lease in its two largest units, such as "4m 30s left". */
+/** Formats a lease's remaining time in its two largest units, such as "4m 30s left". */
 export function timeLeft(ms: number | undefined): string {
   if (ms === undefined) return 'leased'
   const units = { d: ms / 86_400_000, h: (ms / 3_600_000) % 24, m: (ms / 60_000) % 60, s: (ms / 1000) % 60 }

@@ -4,10 +4,10 @@ import type { Election, ElectionEvent } from '../../raft/types.ts'
 import { replayScene, Ring } from './ring.tsx'
 import { duration, isUnanswered, messageOf, outcomeOf, sentenceOf } from './words.ts'
 
-/** A replay shows each step for this long, in milliseconds. */
+/** How long a replay shows each step. */
 const STEP_MS = 1200
 
-/** Shows the newest election, or an earlier one that the user chooses. */
+/** Shows the latest election, or an earlier one that the user selects. */
 export function Elections({ elections, now }: { elections: readonly Election[]; now: number }): JSX.Element {
   const [chosen, choose] = useState<number>()
   const election = elections.find(({ term }) => term === chosen) ?? elections[0]
@@ -37,7 +37,7 @@ export function Elections({ elections, now }: { elections: readonly Election[]; 
   )
 }
 
-/** Shows one election as a sequence diagram, and replays it slowly. */
+/** Shows one election as a sequence diagram, with a slow-motion replay. */
 function Steps({ election, now }: { election: Election; now: number }): JSX.Element {
   const { events } = election
   const last = events.length - 1
@@ -119,7 +119,7 @@ function Steps({ election, now }: { election: Election; now: number }): JSX.Elem
 
 const [LANE, ROW] = [88, 30]
 
-/** Draws one row of the sequence diagram. The sentence beside it says the same. */
+/** Draws one row of the sequence diagram. The text next to it conveys the same information. */
 function Lanes({
   ids,
   event,

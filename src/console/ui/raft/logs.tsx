@@ -10,12 +10,14 @@ const STAGE_NAMES: Readonly<Record<Stage, string>> = Object.freeze({
   applied: 'applied',
 })
 
-/** The number of colours that terms take in turn. */
+/** The number of colors that terms cycle through. */
 const TERM_COLOURS = 5
 
-/** Shows the ends of all logs above each other, like Figure 6 of the paper, and the way of one entry through them. */
+/**
+ * Shows the tails of all logs stacked as in Figure 6 of the Raft paper, and the progress of one entry through them.
+ */
 export function Logs({ nodes }: { nodes: readonly ShownNode[] }): JSX.Element {
-  // The choice keeps its nodes, so the entry can still be read when it has left the picture.
+  // The selection keeps a copy of the nodes, so the entry stays readable after it scrolls out of view.
   const [chosen, choose] = useState<{ index: number; nodes: readonly ShownNode[] }>()
   const last = Math.max(
     0,
@@ -111,7 +113,7 @@ function Log({ node, indexes }: { node: ShownNode; indexes: readonly number[] })
 /** Shows when one entry reached each stage on each node. */
 function Journey({ index, nodes }: { index: number; nodes: readonly ShownNode[] }): JSX.Element {
   const copies = nodes.map(({ state }) => state?.entries.find((entry) => entry.index === index))
-  // An entry of an older term at the same index is another entry, which will be overwritten.
+  // An entry at the same index from an older term is a different entry, and will be overwritten.
   const term = Math.max(...copies.map((copy) => copy?.term ?? 0))
   const times = copies.map((copy) => (copy?.term === term ? copy.times : undefined))
   const all = times.flatMap((each) => Object.values(each ?? {}))

@@ -9,10 +9,10 @@ import { Logs } from './logs.tsx'
 import { liveScene, Ring } from './ring.tsx'
 import { outcomeOf, roleOf, summaryOf } from './words.ts'
 
-/** The intervals of polling, in milliseconds. Only one window has the focus, so many windows cost little more than one. */
+/** The polling intervals. Only one window has focus, so many windows cost little more than one. */
 const [FOCUSED_MS, UNFOCUSED_MS] = [500, 1500]
 
-/** The page "Raft, live". */
+/** The Raft page. */
 export function RaftPage(): JSX.Element {
   const { data, error } = useCall('raft', {}, document.hasFocus() ? FOCUSED_MS : UNFOCUSED_MS)
   const [frozen, freeze] = useState<RaftAnswer>()
@@ -126,7 +126,7 @@ function Controls({
   act: (id: string, action: NodeAction) => Promise<void>
 }): JSX.Element {
   const labels = contact === 'down' ? ['Start'] : ['Crash', 'Stop']
-  // Without keys, the first button stays the same element, and keeps the focus.
+  // Without `key` props, the first button remains the same element and keeps focus.
   return (
     <div class="raft-controls">
       {labels.map((label) => (

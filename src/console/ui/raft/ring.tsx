@@ -2,7 +2,7 @@ import type { JSX } from 'preact'
 import type { Election, ShownNode } from '../../raft/types.ts'
 import { messageOf, ROLE_NAMES, roleOf } from './words.ts'
 
-/** The nodes and the arrows between them, at one moment. */
+/** The nodes and the arrows between them at one point in time. */
 export interface Scene {
   readonly figures: readonly {
     readonly id: string
@@ -21,7 +21,7 @@ interface Arrow {
   readonly pulse?: number
 }
 
-/** The cluster as it is now. A dot travels to a follower when its matchIndex has moved. */
+/** The current state of the cluster. A dot travels to a follower when its matchIndex advances. */
 export function liveScene(nodes: readonly ShownNode[]): Scene {
   const arrows: Arrow[] = []
   for (const { id: from, contact, state } of nodes) {
@@ -38,7 +38,7 @@ export function liveScene(nodes: readonly ShownNode[]): Scene {
   }
 }
 
-/** The cluster after one step of an election. A node has a role and a term only once the events show them. */
+/** The cluster after one step of an election. A node's role and term appear only once the events reveal them. */
 export function replayScene(ids: readonly string[], { term, events }: Election, step: number): Scene {
   const figures = new Map(ids.map((id) => [id, { id, role: '', term: undefined as number | undefined }]))
   const arrows: Arrow[] = []
@@ -60,7 +60,7 @@ export function replayScene(ids: readonly string[], { term, events }: Election, 
 }
 
 const [WIDTH, HEIGHT, RADIUS] = [440, 310, 42]
-/** Arrows bend to their left by this much, so that those of both directions fit between two nodes. */
+/** How far arrows curve to their left, so that arrows in both directions fit between two nodes. */
 const BEND = 30
 
 type Point = readonly [x: number, y: number]
@@ -134,7 +134,7 @@ function Curve({
 function placeOf(index: number, count: number): Point {
   if (count < 3) return [WIDTH / 2 + (index - (count - 1) / 2) * 260, HEIGHT / 2]
   const angle = (2 * Math.PI * index) / count
-  // With an odd number, no node is at the very bottom. The circle is stretched to fill the height all the same.
+  // With an odd count, no node is at the very bottom, so the circle is stretched to fill the height.
   const depth = count % 2 === 0 ? 2 : 1 + Math.cos(Math.PI / count)
   const margin = RADIUS + 6
   return [WIDTH / 2 + 165 * Math.sin(angle), margin + ((1 - Math.cos(angle)) / depth) * (HEIGHT - 2 * margin)]

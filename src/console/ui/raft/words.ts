@@ -7,14 +7,14 @@ export const ROLE_NAMES: Readonly<Record<Role, string>> = Object.freeze({
   leader: 'leader',
 })
 
-/** The role of a node, or the reason why it is not known. */
+/** A node's role, or why it is unknown. */
 export function roleOf({ contact, state, voter }: ShownNode): string {
   if (contact === 'down') return 'down'
   if (contact === 'silent' || state === undefined) return 'no report'
   return !voter && state.role === 'follower' ? 'learner' : ROLE_NAMES[state.role]
 }
 
-/** The state of the whole cluster, in a sentence or two. */
+/** Summarizes the state of the cluster in a sentence or two. */
 export function summaryOf({ nodes, self }: RaftPicture): string {
   const voters = nodes.filter(({ voter }) => voter)
   const there = voters.filter(({ contact }) => contact !== 'down').length
@@ -27,7 +27,7 @@ export function summaryOf({ nodes, self }: RaftPicture): string {
     : `${own.leader} is the leader in term ${own.currentTerm}. ${count}`
 }
 
-/** The name of the message in an event. Undefined if the event is no message. */
+/** The name of an event's message, or undefined if the event is not a message. */
 export function messageOf({ type, granted }: ElectionEvent): string | undefined {
   if (type === 'preVote') return 'PreVote'
   if (type === 'vote') return 'RequestVote'
@@ -37,7 +37,7 @@ export function messageOf({ type, granted }: ElectionEvent): string | undefined 
   return undefined
 }
 
-/** True for a request to which no reply is known. */
+/** True for a request with no known reply. */
 export function isUnanswered({ type, node, other }: ElectionEvent, { events }: Election): boolean {
   if (type !== 'preVote' && type !== 'vote') return false
   return !events.some(
@@ -45,7 +45,7 @@ export function isUnanswered({ type, node, other }: ElectionEvent, { events }: E
   )
 }
 
-/** Tells one step of an election. */
+/** Describes one step of an election. */
 export function sentenceOf(event: ElectionEvent, election: Election): string {
   const { type, node, other, term, granted } = event
   const end = isUnanswered(event, election) ? ': no reply' : ''
@@ -73,7 +73,7 @@ export function sentenceOf(event: ElectionEvent, election: Election): string {
   }
 }
 
-/** Tells who won an election, how fast, and with whose votes. */
+/** Describes who won an election, how quickly, and with whose votes. */
 export function outcomeOf({ term, winner, events }: Election): string {
   if (winner === undefined) {
     const begun = events.some(({ type }) => type === 'candidate' || type === 'vote')
@@ -88,7 +88,7 @@ export function outcomeOf({ term, winner, events }: Election): string {
   return `${winner} won term ${term}${time}${votes.length > 0 ? `, with votes from ${voters}` : ''}.`
 }
 
-/** Formats a time span in the unit that suits it. */
+/** Formats a duration in a suitable unit. */
 export function duration(ms: number, digits = 1): string {
   if (ms < 1000) return `${ms.toFixed(digits)} ms`
   if (ms < 120_000) return `${(ms / 1000).toFixed(digits)} s`
