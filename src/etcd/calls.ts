@@ -7,15 +7,18 @@ import type { Method } from './messages.ts'
 import { PacedResponse } from './read-job.ts'
 import type { Caller, IncomingStream } from '../rpc/message-stream.ts'
 
-/** Answers a request. Resolves to the response: encoded, paced, or as an object with the fields that are not empty. Rejects with EtcdError. */
+/**
+ * Handles a request. Resolves to the response: encoded bytes, a paced response, or an object with the non-empty
+ * fields. Rejects with EtcdError.
+ */
 export type Answer<Request = never> = (
   request: Request,
   caller: Caller,
-  /** The size of the request. */
+  /** The size of the encoded request. */
   bytes: number,
 ) => Promise<object>
 
-/** Makes the handler of a unary method. */
+/** Creates the handler for a unary method. */
 export function unaryHandler(method: Method, answer: Answer): UnaryHandler {
   return (call) => {
     let request: unknown
@@ -25,7 +28,7 @@ export function unaryHandler(method: Method, answer: Answer): UnaryHandler {
       call.fail({ code: status.INTERNAL, details: `cannot decode the request: ${(error as Error).message}` })
       return
     }
-    // Also what is wrong with the answer itself concerns only this call: it may be too long for JSON.
+    // A failure to encode the response, such as one too large for JSON, also affects only this call.
     const respond = async (): Promise<void> => {
       const response = await answer(request as never, call, call.request.length)
       if (response instanceof PacedResponse) await response.send(call)
@@ -35,34 +38,34 @@ export function unaryHandler(method: Method, answer: Answer): UnaryHandler {
   }
 }
 
-/** Encodes a response, unless it is encoded. */
+/** Encodes a response, unless it is already encoded. */
 export function encoded(method: Method, response: object): Outgoing {
   return response instanceof Uint8Array || isInParts(response) ? response : method.responseSerialize(response)
 }
 
-/** The status for an error. One that nobody has expected concerns only this call: this layer has no state. */
+/** Maps an error to a status. An unexpected error fails only this call, because this layer is stateless. */
 export function statusOf(error: unknown): CallStatus {
   if (error instanceof EtcdError) return { code: error.code, details: error.message }
   return { code: status.INTERNAL, details: error instanceof Error ? error.message : String(error) }
 }
 
-/** The server's end of a stream: one of gRPC, or a request for JSON. */
+/** The server side of a stream, backed by either a gRPC stream or a JSON request. */
 export interface EtcdStream extends IncomingStream {
   readonly context: { readonly headers: { get(name: string): string | undefined } }
-  /** Sends the response headers. Otherwise they are sent with the first message. */
+  /** Sends the response headers now instead of with the first message. */
   begin(): void
   send(message: Outgoing): void
-  /** Ends the stream after all messages that were sent. */
+  /** Ends the stream after all queued messages. */
   finish(last: CallStatus): void
 }
 
-/** A response waits while more than this is unsent, in bytes. */
+/** Sending pauses while more than this many bytes are unsent. */
 const ENOUGH_BYTES = 1024 * 1024
 
-/** Sends a response. Resolves when there is room for the next one. Rejects if the client is gone. */
+/** Sends a response. Resolves when there is room for the next one. Rejects if the client has disconnected. */
 export type Send = (response: Outgoing) => Promise<void>
 
-/** Makes the handler of a method with one request and any number of responses. */
+/** Creates the handler for a server-streaming method: one request, any number of responses. */
 export function responsesHandler<Request>(
   method: Method,
   respond: (request: Request, caller: Caller, send: Send) => Promise<void>,
@@ -87,7 +90,7 @@ export function responsesHandler<Request>(
       respond(method.requestDeserialize(bytes as Buffer) as Request, caller, send)
     stream.hear({
       message(bytes) {
-        // More than one would break the protocol.
+        // A second request would violate the protocol.
         if (hasAsked) return
         hasAsked = true
         answer(bytes).then(

@@ -2,10 +2,10 @@ import { status } from '../rpc/status.ts'
 import type { ErrorReason } from '../errors.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 
-/** An error in the words of etcd. Its clients compare the code and the exact text. */
+/** An error worded exactly as in etcd, whose clients compare both the code and the text. */
 export class EtcdError extends Error {
   override readonly name = 'EtcdError'
-  /** The code of gRPC. */
+  /** The gRPC status code. */
   readonly code: number
 
   constructor(code: number, message: string) {
@@ -17,7 +17,7 @@ export class EtcdError extends Error {
 const error = (code: number, words: string): EtcdError => new EtcdError(code, `etcdserver: ${words}`)
 const { CANCELLED, FAILED_PRECONDITION, INVALID_ARGUMENT, NOT_FOUND, OUT_OF_RANGE, UNAVAILABLE } = status
 
-/** The errors of etcd 3.7 that Balsa has a use for (api/v3rpc/rpctypes/error.go). */
+/** The etcd 3.7 errors that Balsa uses (api/v3rpc/rpctypes/error.go). */
 export const errors = Object.freeze({
   emptyKey: error(INVALID_ARGUMENT, 'key is not provided'),
   keyNotFound: error(INVALID_ARGUMENT, 'key not found'),
@@ -70,9 +70,9 @@ export const errors = Object.freeze({
   canceled: error(CANCELLED, 'request canceled'),
 })
 
-/** The errors of etcd for Balsa's reasons. */
+/** Maps Balsa's error reasons to etcd errors. */
 const BY_REASON: Readonly<Record<ErrorReason, EtcdError | undefined>> = Object.freeze({
-  // Only Balsa's own words say what is wrong.
+  // Keep Balsa's message, which is the only thing that says what is wrong.
   INVALID_REQUEST: undefined,
   REQUEST_TOO_LARGE: errors.requestTooLarge,
   FUTURE_REVISION: errors.futureRevision,
@@ -97,9 +97,9 @@ const BY_REASON: Readonly<Record<ErrorReason, EtcdError | undefined>> = Object.f
 })
 
 /**
- * The error of etcd for a refusal of Balsa, by its reason or else by its code. Where etcd has none, the words stay Balsa's.
+ * Maps a Balsa error to an etcd error, by reason or else by code. If etcd has no equivalent, keeps Balsa's message.
  *
- * @param isNamed the caller has said who asks
+ * @param hasCredentials true if the caller presented credentials
  */
 export function errorOf(
   { code, reason, message, lasting, notExecuted }: ErrorDetail,
@@ -120,7 +120,7 @@ export function errorOf(
       return errors.permissionDenied
     case 'NOT_LEADER':
     case 'UNAVAILABLE':
-      // Clients take "no leader" as a sign that nothing was done.
+      // Clients take "no leader" to mean that the request was not executed.
       return notExecuted ? errors.noLeader : errors.connectionLost
     case 'DAMAGED':
       return errors.corrupt

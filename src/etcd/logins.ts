@@ -4,13 +4,13 @@ import { RENEWED_MS } from '../wire/token.ts'
 import type { ReadAnswer, ReadRequest } from '../wire/reads.ts'
 import type { CommandResult, Operation } from '../wire/types.ts'
 
-/** A token that is used is renewed at this interval. */
+/** A token in use is renewed at this interval. */
 const INTERVAL_MS = 5 * 60_000
 
-/** After a failure, it is tried again so soon. */
+/** Delay before retrying a failed renewal. */
 const AGAIN_MS = 10_000
 
-/** The most tokens that are remembered. Those that are forgotten are renewed at once when they are used. */
+/** Maximum number of tokens tracked. An evicted token is renewed immediately on its next use. */
 const MOST_TOKENS = 10_000
 
 interface LeaseStore {
@@ -19,16 +19,19 @@ interface LeaseStore {
 }
 
 /**
- * Keeps the tokens alive with which etcd's clients have logged in, as long as they use them.
+ * Keeps the login tokens of etcd clients alive for as long as they are in use.
  *
- * Each token begins with some time of its own. If it is used later than just after the log-in, it gets a lease, and from then on
- * lives as long as that. So all nodes agree on it, also after a restart; and the leader renews leases without writing anything. A
- * command that logs in, asks once and is gone costs nothing.
+ * Each token starts with a built-in lifetime. If it is still in use a while after login, it gets a lease, and from
+ * then on lives as long as that lease. All nodes therefore agree on its expiry, even after a restart, and the leader
+ * renews leases without writing anything. A command that logs in, sends one request and exits costs nothing.
  */
 export class Logins {
   readonly #store: LeaseStore
   readonly #callers: Pick<Callers, 'tokenOf'>
-  /** The time from which on a use of a token renews it, in milliseconds since 1970, by the header that it comes in. */
+  /**
+   * Maps an Authorization header to the time after which using it triggers a renewal, in milliseconds since the
+   * epoch.
+   */
   readonly #renewAt = new Map<string, number>()
 
   constructor(store: LeaseStore, callers: Pick<Callers, 'tokenOf'>) {
@@ -36,7 +39,7 @@ export class Logins {
     this.#callers = callers
   }
 
-  /** Somebody asks for something. */
+  /** Records a use of the caller's token, and renews it if due. */
   used({ authorization, peerName }: Caller): void {
     if (authorization === undefined || !/^bearer /i.test(authorization)) return
     const now = Date.now()
@@ -56,7 +59,7 @@ export class Logins {
     const leases = { leases: [lease], keys: false, renew: true }
     const renewal = { keys: [], leases, consistency: 'linearizable', revision: 0 } as const
     const [status] = (await this.#store.read(renewal, caller)).rest?.leases ?? []
-    // Without a lease, it must not begin a new life after its end.
+    // An expired token without a lease must not be revived.
     if ((status?.ttlMs ?? 0) > 0 || Date.now() >= expiresAtMs) return
     await this.#store.write({ type: 'grantLease', lease, ttlMs: RENEWED_MS }, caller)
   }

@@ -7,11 +7,11 @@ import type { KeyEntry } from '../wire/types.ts'
 import { PROTOS } from '../wire/proto.ts'
 
 /**
- * The messages of etcd's API as they are decoded: see `loadEtcdProtos`. Numbers of 64 bits are strings, because ids of leases
- * and members do not fit into a number. Only what is read here stands here.
+ * etcd API messages as decoded by `loadEtcdProtos`. 64-bit numbers are strings, because lease and member IDs do not
+ * fit in a `number`. Only the fields that Balsa reads are declared.
  */
 
-/** The beginning of every response. */
+/** The header of every response. */
 export interface Header {
   readonly cluster_id: string
   readonly member_id: string
@@ -19,7 +19,10 @@ export interface Header {
   readonly raft_term: number
 }
 
-/** Keys from `key` on and before `range_end`. Empty: only that key. A single zero byte: to the end. */
+/**
+ * Keys from `key` (inclusive) to `range_end` (exclusive). An empty `range_end` means only `key`; a single zero byte
+ * means no upper bound.
+ */
 export interface EtcdRange {
   readonly key: Uint8Array
   readonly range_end: Uint8Array
@@ -52,7 +55,7 @@ export interface DeleteRangeRequest extends EtcdRange {
   readonly prev_kv: boolean
 }
 
-/** A condition. Of the operands, only one is there at most. */
+/** A condition. At most one operand is set. */
 export interface Compare extends EtcdRange {
   readonly result: number
   readonly target: number
@@ -63,7 +66,7 @@ export interface Compare extends EtcdRange {
   readonly lease?: string
 }
 
-/** A step of a transaction. One of them is there; none if the client knows steps that this release does not. */
+/** A transaction step. Exactly one field is set, or none if the client sent a step type unknown to this release. */
 export interface RequestOp {
   readonly request_range?: RangeRequest
   readonly request_put?: PutRequest
@@ -93,8 +96,8 @@ export interface WatchRequest {
 }
 
 /**
- * Writes an entry as a KeyValue of etcd. It has the same fields as Balsa's, in another order, so it has the same size. The
- * generic encoder would take most of the time of an answer with many keys.
+ * Writes an entry as an etcd KeyValue. It has the same fields as Balsa's in a different order, and therefore the same
+ * size. The generic encoder would dominate the time of a response with many keys.
  */
 export function writeKeyValue(writer: Writer, field: number, entry: KeyEntry): void {
   writer.head(field, keyEntrySize(entry))
@@ -106,7 +109,7 @@ export function writeKeyValue(writer: Writer, field: number, entry: KeyEntry): v
   writeLease(writer, 6, entry.lease)
 }
 
-/** The same as an object, for the generic encoder. */
+/** Converts an entry to a KeyValue object, for the generic encoder. */
 export function keyValueOf(entry: KeyEntry): object {
   return {
     key: entry.key,
@@ -120,12 +123,12 @@ export function keyValueOf(entry: KeyEntry): object {
 
 const FILES = Object.freeze(['etcd/rpc.proto', 'etcd/lock.proto', 'etcd/election.proto'])
 
-/** A method whose messages are decoded as `messages.ts` shows them. */
+/** A method whose messages decode to the types in this file. */
 export type Method = MethodDefinition<unknown, unknown>
 
 /**
- * Reads the .proto files of etcd. Field names are as written there, numbers of 64 bits are strings, and missing fields have
- * their defaults.
+ * Loads etcd's .proto files. Field names are kept as written, 64-bit numbers are strings, and missing fields get
+ * their default values.
  */
 export function loadEtcdProtos(): PackageDefinition {
   return (loaded ??= loadSync([...FILES], {
@@ -138,10 +141,14 @@ export function loadEtcdProtos(): PackageDefinition {
   }))
 }
 
-/** Reading them takes a tenth of a second. */
+/** Cached, because loading takes about 100 ms. */
 let loaded: PackageDefinition | undefined
 
-/** The methods of a service, by name. @param service its full name, such as `etcdserverpb.KV` */
+/**
+ * Returns a service's methods by name.
+ *
+ * @param service the fully qualified name, such as `etcdserverpb.KV`
+ */
 export function methodsOf(protos: PackageDefinition, service: string): Readonly<Record<string, Method>> {
   return protos[service] as unknown as ServiceDefinition
 }

@@ -7,33 +7,33 @@ import type { ReadAnswer } from '../wire/reads.ts'
 import { EtcdError, errors } from './errors.ts'
 import type { EtcdNode } from './node.ts'
 
-/** A large response is handed to its stream in slices of this size. */
+/** A large response is written to its stream in slices of this size. */
 const SLICE_BYTES = 256 * 1024
 
-/** gRPC has four bytes for the length of a message. */
+/** gRPC encodes a message's length in four bytes. */
 const MAX_MESSAGE_BYTES = 2 ** 32 - 1
 
-/** A job lets other work run after this long, in milliseconds. */
+/** A job yields to other work after this many milliseconds. */
 const TURN_MS = 1
 
-/** A job starts over this often if a compaction overtakes the revision that it has chosen. */
+/** Maximum number of times a job restarts because the revision it chose was compacted. */
 const MAX_RESTARTS = 3
 
-/** Bytes of a response that are only produced when the client is ready for them. */
+/** Response bytes that are produced only when the client is ready for them. */
 export interface Deferred {
   readonly length: number
   produce(): AsyncIterable<Uint8Array> | Iterable<Uint8Array>
 }
 
-/** A piece of an encoded response. */
+/** A part of an encoded response. */
 export type Part = Uint8Array | Deferred
 
-/** The size of the parts in bytes. */
+/** The total size of the parts, in bytes. */
 export function lengthOf(parts: readonly Part[]): number {
   return parts.reduce((sum, { length }) => sum + length, 0)
 }
 
-/** Produces the bytes of the parts, and empties the array so that they can be collected once they are sent. */
+/** Yields the bytes of the parts, emptying the array so that they can be garbage-collected once sent. */
 export async function* drain(parts: Part[]): AsyncGenerator<Uint8Array> {
   for (parts.reverse(); parts.length > 0;) {
     const part = parts.pop()!
@@ -42,7 +42,7 @@ export async function* drain(parts: Part[]): AsyncGenerator<Uint8Array> {
   }
 }
 
-/** A response that is built by a job, and sent at the pace of its client. */
+/** A response that is built by a job and sent at the client's pace. */
 export class PacedResponse {
   readonly build: (job: ReadJob) => Promise<Part[]>
   readonly #node: EtcdNode
@@ -52,7 +52,7 @@ export class PacedResponse {
     this.build = build
   }
 
-  /** Rejects with EtcdError, possibly after a part of the response was sent. */
+  /** Rejects with EtcdError, possibly after part of the response has been sent. */
   send(call: UnaryCall): Promise<void> {
     return ReadJob.run(this.#node, call, async (job) => {
       const parts = await job.restarting(this.build)
@@ -80,26 +80,26 @@ export class PacedResponse {
 }
 
 /**
- * The work for one read of etcd's API, which may take many pages. It yields to other work, stops when its caller is gone, and
- * counts against the node's response budget once it has turned out to be large. Its methods reject with EtcdError.
+ * One etcd API read, which may span many pages. It yields to other work, stops when the caller cancels, and counts
+ * against the node's response budget once it turns out to be large. Its methods reject with EtcdError.
  */
 export class ReadJob implements BudgetUser {
   readonly node: EtcdNode
   readonly connection: unknown
-  /** The caller as the store sees it. A call has only one listener for its cancellation, and the store needs one too. */
+  /** The caller to pass to the store. A call has only one cancellation listener, and the store needs one too. */
   readonly caller: Caller & { cancelled: boolean }
-  /** True once it is admitted to the budget. */
+  /** True once the job has been admitted to the budget. */
   isLarge = false
-  /** The size of the pages that it has read. */
+  /** Total size of the pages read so far. */
   readBytes = 0
   #sortedBytes = 0
   #stopped: EtcdError | undefined
   #interrupt: ((error: EtcdError) => void) | undefined
   #cancelRead: (() => void) | undefined
   #turnBegan: number
-  /** True if a revision was compacted that the job had chosen itself. */
+  /** True if a revision that the job chose itself has been compacted. */
   #isOvertaken = false
-  /** The newest revision that a read of the present has shown. */
+  /** The highest revision returned by a read of the latest state. */
   #chosen = 0
 
   private constructor(node: EtcdNode, caller: Caller) {
@@ -120,7 +120,7 @@ export class ReadJob implements BudgetUser {
     else caller.whenCancelled?.(() => this.#stop(errors.canceled))
   }
 
-  /** Runs `work` as a job, and then frees its part of the budget. */
+  /** Runs `work` as a job, then releases its share of the budget. */
   static async run<Result>(
     node: EtcdNode,
     caller: Caller,
@@ -134,7 +134,10 @@ export class ReadJob implements BudgetUser {
     }
   }
 
-  /** Runs `build` again if a compaction overtakes it: a client that asked for the present does not expect that error. */
+  /**
+   * Reruns `build` if its revision is compacted meanwhile: a client reading the latest state does not expect that
+   * error.
+   */
   async restarting<Result>(build: (job: ReadJob) => Promise<Result>): Promise<Result> {
     for (let restarts = 0; ; restarts++) {
       try {
@@ -148,7 +151,11 @@ export class ReadJob implements BudgetUser {
     }
   }
 
-  /** Reads a page of about `pageBytes` at most. @param revision 0 for the present */
+  /**
+   * Reads a page of at most about `pageBytes`.
+   *
+   * @param revision 0 for the latest revision
+   */
   async read(range: RangeQuery, revision: number, isStale: boolean, pageBytes: number): Promise<ReadAnswer> {
     await this.pause()
     const consistency = isStale ? 'stale' : 'linearizable'
@@ -165,7 +172,7 @@ export class ReadJob implements BudgetUser {
     }
   }
 
-  /** Lets other work run if this job has had its turn. */
+  /** Yields to other work if this job has used up its turn. */
   async pause(): Promise<void> {
     const { clock } = this.node
     if (clock.now() - this.#turnBegan >= TURN_MS) {
@@ -189,18 +196,21 @@ export class ReadJob implements BudgetUser {
     this.isLarge = true
   }
 
-  /** Returns true if the job may keep these bytes, which it could also read again. */
+  /** Returns true if the job may hold these bytes in memory instead of reading them again later. */
   tryKeep(bytes: number): boolean {
     if (this.#stopped !== undefined) throw this.#stopped
     return !this.isLarge || this.node.budget.tryKeep(this, bytes)
   }
 
-  /** Waits until the job may keep these bytes. */
+  /** Waits until the job may hold these bytes in memory. */
   async keep(bytes: number): Promise<void> {
     if (this.isLarge && bytes > 0) await this.#wait((resolve) => this.node.budget.grow(this, bytes, resolve))
   }
 
-  /** Like `keep`, for a sort, which cannot be sent in pages. Rejects if the job's sorts need more than the node can spare. */
+  /**
+   * Like `reserve`, but for a sort, which cannot be sent in pages. Rejects if the job's sorts exceed the node's
+   * memory limit.
+   */
   async keepSorted(bytes: number): Promise<void> {
     const { maxResponseBytes } = this.node.budget
     this.#sortedBytes += Math.max(0, bytes)
@@ -212,7 +222,11 @@ export class ReadJob implements BudgetUser {
     )
   }
 
-  /** Waits for the client to read. @param room undefined if there is no need */
+  /**
+   * Waits for the client to read.
+   *
+   * @param drained undefined if there is no need to wait
+   */
   async awaitClient(room: Promise<void> | undefined): Promise<void> {
     if (room === undefined) return
     const timer = this.node.budget.awaitClient(this)

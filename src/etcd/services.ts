@@ -25,11 +25,11 @@ export interface EtcdServicesParts extends Omit<EtcdNodeParts, 'store' | 'caller
   readonly router: Router
   readonly callers: Callers
   readonly writeSnapshot: WriteSnapshot
-  /** True if the port for clients has TLS, and that for nodes. */
+  /** Whether the client port and the peer port use TLS. */
   readonly tls: { readonly clients: boolean; readonly nodes: boolean }
 }
 
-/** The services of etcd's API. */
+/** The etcd API services. */
 export interface EtcdServices {
   readonly protos: PackageDefinition
   readonly node: EtcdNode
@@ -38,7 +38,7 @@ export interface EtcdServices {
   readonly streams: ReadonlyMap<string, (stream: EtcdStream) => void>
 }
 
-/** Makes all services of etcd's API (see docs/etcd.md), as a translation on top of Balsa's store. */
+/** Creates all etcd API services (see docs/etcd.md), as a translation layer over Balsa's store. */
 export function etcdServices({
   router,
   callers,
@@ -48,7 +48,7 @@ export function etcdServices({
 }: EtcdServicesParts): EtcdServices {
   const protos = loadEtcdProtos()
   const store = new EtcdStore(router, callers)
-  // Some clients only ever watch, or ask for the status. Their tokens live on, too.
+  // Some clients only watch or request the status. Their tokens must be kept alive too.
   const users: Pick<Callers, 'hash' | 'userOf' | 'userWith' | 'expiryOf'> = {
     userOf(asking) {
       store.used(asking)
@@ -63,7 +63,7 @@ export function etcdServices({
     address === '' ? [] : [`${isSecure ? 'https' : 'http'}://${address}`]
   const memberOf = ({ id, peerAddress, clientAddress, voter }: MemberStatus): object => ({
     ID: memberIdOf(id),
-    // As in etcd, a member without a name has not been seen yet.
+    // As in etcd, a member that has not started yet has no name.
     name: clientAddress === '' ? '' : id,
     peerURLs: url(tls.nodes, peerAddress),
     clientURLs: url(tls.clients, clientAddress),
@@ -124,7 +124,7 @@ export function etcdServices({
   }
 }
 
-/** A RangeStreamResponse with this RangeResponse. */
+/** Wraps a RangeResponse in a RangeStreamResponse. */
 function wrapped(response: readonly Uint8Array[]): readonly Uint8Array[] {
   const writer = new Writer(8)
   writer.head(

@@ -18,32 +18,38 @@ import { keyEntrySize } from '../wire/reads.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import type { WatchEvent } from '../wire/watch.ts'
 
-/** Stands for no watch, or for all of a stream. */
+/** The watch ID that means no watch, or every watch on the stream. */
 const NO_ID = '-1'
 
-/** Watches that ask for it hear at this interval that nothing has happened, in milliseconds. */
+/** Interval between progress notifications for idle watches that request them, in milliseconds. */
 const PROGRESS_MS = 5000
-/** Requests for progress wait until all watches of a stream have caught up, which is looked at so often, in milliseconds. */
+/**
+ * A progress request waits until all watches on the stream have caught up. This is the polling interval, in
+ * milliseconds.
+ */
 const CATCH_UP_MS = 20
-/** Clients that need a leader lose their stream once this node has known none for so long, in milliseconds. */
+/** A stream that requires a leader is closed once this node has had none for this long, in milliseconds. */
 const WITHOUT_LEADER_MS = 3000
 const CHECK_MS = 500
 
-/** Nothing more is sent to the watches of a stream while this much waits for its client, in bytes. */
+/** Delivery to a stream's watches pauses while more than this many bytes are unsent. */
 const MOST_UNSENT_BYTES = 4 * 1024 * 1024
 
-/** A stream is paused while this many of its requests wait, or this many bytes of them. */
+/** A stream is paused while this many requests, or this many bytes of requests, are queued. */
 const MAX_WAITING_REQUESTS = 64
 const MAX_WAITING_BYTES = 64 * 1024
 
-/** The watches of a stream that has ended are closed this many at a time. */
+/** When a stream ends, its watches are closed in batches of this size. */
 const CLOSED_PER_STEP = 256
 
-/** After a watch is refused for lack of room, its stream waits this long. Otherwise a client could retry at full speed. */
+/**
+ * How long a stream pauses after a watch is rejected for lack of capacity, so that the client cannot retry at full
+ * speed.
+ */
 const FULL_DELAY_MS = 2
 
 export interface WatchParts {
-  /** Requests are handled outside the turn in which they arrive, so they need turns of their own. */
+  /** Requests are handled after the turn in which they arrive, so they need their own turns. */
   readonly turns: Pick<Turns, 'result'>
   readonly node: EtcdNode
   readonly callers: Pick<Callers, 'userOf' | 'expiryOf'>
@@ -58,21 +64,21 @@ export class WatchStream implements IncomingListener {
   readonly #watchers = new Map<string, Watcher>()
   #nextId = 0
   #isClosed = false
-  /** Requests are handled one after the other: to find out who asks may take a while. */
+  /** Requests are handled sequentially, because authenticating the caller is asynchronous. */
   #last: Promise<void> = Promise.resolve()
   #waiting = 0
   #waitingBytes = 0
   #wantsProgress = false
-  /** The revision of the store when progress was last asked for. */
+  /** The store revision at the time of the most recent progress request. */
   #wantedRevision = 0
-  /** A watch was told to wait since they could all go on. */
+  /** True if a watch has seen congestion since the watches were last resumed. */
   #wasCongested = false
   #timers: Timer[] = []
 
   constructor(parts: WatchParts, stream: EtcdStream) {
     this.#parts = parts
     this.#stream = stream
-    // Clients wait for the headers before they ask.
+    // Clients wait for the response headers before sending requests.
     stream.begin()
     this.#every(PROGRESS_MS, () => {
       for (const watcher of this.#watchers.values()) watcher.tellProgress()
@@ -84,7 +90,7 @@ export class WatchStream implements IncomingListener {
     this.#waiting++
     this.#waitingBytes += bytes.length
     const isBusy = this.#waiting >= MAX_WAITING_REQUESTS || this.#waitingBytes >= MAX_WAITING_BYTES
-    // Each request has an answer.
+    // Every request produces a response, so stop reading while congested.
     if (this.#isCongested() || isBusy) this.#stream.pause()
     this.#last = this.#last.then(async () => {
       await this.#handle(bytes).catch((error: unknown) => this.#fail(error))
@@ -98,7 +104,7 @@ export class WatchStream implements IncomingListener {
   }
 
   relieved(): void {
-    // There may be thousands of watches, and this is called often.
+    // Return early if possible: this is called often, and there may be thousands of watches.
     if (!this.#wasCongested || this.#isCongested()) return
     this.#wasCongested = false
     if (this.#waiting === 0) this.#stream.resume()
@@ -111,7 +117,7 @@ export class WatchStream implements IncomingListener {
     return isCongested
   }
 
-  /** The client has nothing more to ask. It still reads. */
+  /** The client has finished sending requests, but is still reading. */
   ended(): void {}
 
   closed(): void {
@@ -155,7 +161,7 @@ export class WatchStream implements IncomingListener {
   #create(request: WatchCreateRequest, user: string | undefined): Promise<void> | void {
     const { node, callers, form, method } = this.#parts
     const { from, to } = keyRangeOf(request.key.length > 0 ? request : { ...request, key: Buffer.alloc(1) })
-    // Copies, because a small Buffer keeps 8 KiB of Node's pool alive.
+    // Copy the keys, because a small Buffer keeps 8 KiB of Node's pool alive.
     const range = { from: new Uint8Array(from), to: to && new Uint8Array(to) }
     if (this.#isClosed) return
     const refusal = node.replica.machine.rights.refusalOf(user, { read: [range], write: [] })
@@ -208,7 +214,10 @@ export class WatchStream implements IncomingListener {
     this.#send({ watch_id: id, canceled: true })
   }
 
-  /** Says up to which revision all watches of the stream have everything, once they have what there was when the client asked. */
+  /**
+   * Reports the revision up to which all watches on the stream are complete, once they have caught up to the time of
+   * the request.
+   */
   #progress(): void {
     const { node } = this.#parts
     let wanted = node.revision
@@ -220,7 +229,8 @@ export class WatchStream implements IncomingListener {
       let revision = Infinity
       for (const watcher of this.#watchers.values()) {
         if (watcher.beginsLater) {
-          // There is no answer, as with etcd: a client would go on from the revision in it, and get changes from before the watch.
+          // As in etcd, send no response: the client would resume from its revision and get changes from before the
+          // watch's start.
           this.#wantsProgress = false
           return
         }
@@ -228,7 +238,7 @@ export class WatchStream implements IncomingListener {
       }
       if (revision >= wanted) {
         if (revision < Infinity) this.#send({ watch_id: NO_ID }, revision)
-        // The client may have asked again.
+        // The client may have sent another progress request.
         wanted = this.#wantedRevision
         this.#wantsProgress = revision < wanted
       }
@@ -237,7 +247,10 @@ export class WatchStream implements IncomingListener {
     tell()
   }
 
-  /** A client has said that it wants no stream of a node without a leader. It looks for another node then. */
+  /**
+   * Closes the stream if this node stays without a leader, as the client requested. The client then tries another
+   * node.
+   */
   #needLeader(): void {
     const { node } = this.#parts
     let known = node.clock.now()
@@ -259,7 +272,7 @@ export class WatchStream implements IncomingListener {
     wait()
   }
 
-  /** Answers that a watch has not begun. The stream goes on. */
+  /** Reports that a watch could not be created. The stream stays open. */
   #refuse(reason: string): void {
     this.#send({ watch_id: NO_ID, created: true, canceled: true, cancel_reason: reason })
   }
@@ -275,7 +288,7 @@ export class WatchStream implements IncomingListener {
   }
 }
 
-/** An error as grpc-go prints it: etcd's own server tells it so. */
+/** Formats an error the way grpc-go prints it, which is how etcd's server reports it. */
 function inGo({ code, message }: EtcdError): string {
   const name = statusName(code).replaceAll(/_?([A-Z])([A-Z]*)/g, (_match, first: string, rest: string) => {
     return first + rest.toLowerCase()
@@ -283,16 +296,16 @@ function inGo({ code, message }: EtcdError): string {
   return `rpc error: code = ${name} desc = ${message}`
 }
 
-/** Larger responses are sent in fragments to those clients who want that, in bytes. */
+/** Responses larger than this many bytes are fragmented for clients that request it. */
 const FRAGMENT_BYTES = 1_500_000
 
-/** Events of this size are shared between the watches that get them instead of being copied, in bytes. */
+/** Events of at least this many bytes are shared between watches instead of being copied. */
 const SHARED_BYTES = 4096
 
-/** A watch ends if the changes of one revision have more bytes. Only a very large deletion has so many. */
+/** A watch is canceled if one revision's changes exceed this size, which only a very large delete can cause. */
 const MOST_HELD_BYTES = 128 * 1024 * 1024
 
-/** The numbers of `FilterType`. */
+/** Values of the `FilterType` enum. */
 const NO_PUTS = 0
 const NO_DELETIONS = 1
 
@@ -300,18 +313,18 @@ export interface WatcherParts {
   readonly node: EtcdNode
   readonly form: NewsForm<EtcdNews>
   readonly stream: EtcdStream
-  /** Its id as a field of a WatchResponse. */
+  /** The watch ID, encoded as a WatchResponse field. */
   readonly id: Uint8Array
   readonly request: WatchCreateRequest
   readonly range: KeyRange
   readonly user: string | undefined
-  /** The end of the token with which the client asks, in milliseconds since 1970; Infinity if it has none. */
+  /** When the client's token expires, in milliseconds since the epoch; Infinity if it has no token. */
   readonly expiresAtMs: number
-  /** True if much waits for the client. Then the watch is told by `drained` when it can go on. */
+  /** True if the client has a large backlog. `drained` is called when the watch can continue. */
   readonly isCongested: () => boolean
 }
 
-/** The last response of a watch, beside its id. */
+/** The fields of a watch's final response, other than its ID. */
 export interface LastWords {
   readonly compact_revision?: number
   readonly cancel_reason?: string
@@ -321,16 +334,16 @@ export interface LastWords {
 export class Watcher implements WatchSink<EtcdNews> {
   readonly user: string | undefined
   readonly #parts: WatcherParts
-  /** Called when the watch ends by itself: with the last words, or without if the node stops. */
+  /** Called when the server ends the watch: with the final response, or with nothing if the whole stream must end. */
   readonly #over: (last?: LastWords) => void
   #watch: OpenWatch | undefined
-  /** The events of a revision of which more may follow: etcd's clients get all changes of a revision in one response. */
+  /** Buffered events of an incomplete revision. etcd clients get all changes of a revision in one response. */
   #held: Uint8Array[] = []
   #heldBytes = 0
   #sentUpTo: number
   #isOver = false
   readonly #takesAll: boolean
-  /** Nothing was sent since the last word of progress. */
+  /** True if nothing has been sent since the last progress interval. */
   #isQuiet = false
 
   constructor(parts: WatcherParts, over: (last?: LastWords) => void) {
@@ -342,20 +355,20 @@ export class Watcher implements WatchSink<EtcdNews> {
     this.#sentUpTo = start === 0 ? parts.node.revision : start - 1
   }
 
-  /** Begins to watch. */
+  /** Starts the watch. */
   open(): void {
     const { node, form, request, range } = this.#parts
     const { prev_kv: previous } = request
     this.#watch = node.replica.watches.open({ ...range, revision: this.#sentUpTo + 1, previous }, this, form)
   }
 
-  /** Everything up to this revision was sent. */
+  /** The revision up to which all changes have been sent. */
   get revision(): number {
     const { revision } = this.#parts.node.replica.machine
     return this.#watch?.isLive ? revision : Math.min(this.#sentUpTo, revision)
   }
 
-  /** True for a watch that begins with a change after the next one. */
+  /** True if the watch starts beyond the next revision. */
   get beginsLater(): boolean {
     return this.#sentUpTo > this.#parts.node.revision
   }
@@ -369,14 +382,14 @@ export class Watcher implements WatchSink<EtcdNews> {
     this.#watch?.close()
   }
 
-  /** Tells a client who wants it that nothing has happened. */
+  /** Sends a progress notification if the watch is idle and the client requested them. */
   tellProgress(): void {
     if (!this.#parts.request.progress_notify) return
     if (this.#isQuiet && this.#watch?.isLive && !this.beginsLater) this.#respond([], this.revision)
     this.#isQuiet = true
   }
 
-  // ---- the way to the client ----
+  // ---- sending to the client ----
 
   get connection(): unknown {
     return this.#parts.stream.connection
@@ -388,7 +401,7 @@ export class Watcher implements WatchSink<EtcdNews> {
 
   send({ revision, events, error, response, unfinished }: EtcdNews): void {
     const { expiresAtMs, id, request, stream } = this.#parts
-    // The client comes again, with a new token. Not at once, because all watches are being gone through.
+    // The client will reconnect with a new token. Deferred, because the caller is iterating over all watches.
     if (expiresAtMs < Infinity && Date.now() >= expiresAtMs) return queueMicrotask(() => this.#end())
     if (error !== undefined) {
       const { code, message: reason, oldestRevision = 1 } = error
@@ -402,7 +415,7 @@ export class Watcher implements WatchSink<EtcdNews> {
       response.length <= FRAGMENT_BYTES &&
       this.#held.length === 0
     ) {
-      // Most watches want just this. It was made once for all of them, and only the id is missing.
+      // The common case: the response was encoded once for all watches, and only needs the ID.
       this.#sentUpTo = revision
       this.#isQuiet = false
       stream.send([id, response])
@@ -410,7 +423,7 @@ export class Watcher implements WatchSink<EtcdNews> {
     }
     const wanted = events.filter(({ isDeletion }) => !filters.includes(isDeletion ? NO_DELETIONS : NO_PUTS))
     const more = this.#takesAll ? unfinished : joined(wanted.filter((event) => event.revision > revision))
-    // What is held is of the revision after the one that was sent last.
+    // Buffered events belong to the revision after the last one sent.
     if (revision > this.#sentUpTo) {
       const whole = wanted.filter((event) => event.revision <= revision).map(({ bytes }) => bytes)
       const all = [...this.#held, ...whole]
@@ -423,7 +436,7 @@ export class Watcher implements WatchSink<EtcdNews> {
     this.#held.push(more)
     this.#heldBytes += more.length
     if (this.#heldBytes <= MOST_HELD_BYTES) return
-    // Its client reads everything anew, as after a compaction.
+    // Report it as a compaction, so that the client rereads everything.
     const next = events.at(-1)!.revision + 1
     queueMicrotask(() => this.#end({ compact_revision: next }))
   }
@@ -466,7 +479,7 @@ export class Watcher implements WatchSink<EtcdNews> {
   }
 }
 
-/** The place after the last event that fits with those from `from` on. */
+/** Returns the index just past the last event that fits in the fragment starting at `from`. */
 function endOfFragment(events: readonly Uint8Array[], from: number): number {
   let size = 0
   for (let at = from; at < events.length; at++) {
@@ -483,22 +496,22 @@ export interface EncodedEvent {
   readonly bytes: Uint8Array
 }
 
-/** Messages for watches of etcd's clients, made once for all who watch the same. */
+/** A batch of events for etcd watches, encoded once for all watches of the same range. */
 export interface EtcdNews {
-  /** Everything up to this revision was sent, with this message. */
+  /** This batch completes all revisions up to this one. */
   readonly revision: number
   readonly events: readonly EncodedEvent[]
   readonly error: ErrorDetail | undefined
-  /** A WatchResponse with all events, but without the id of a watch. Undefined if more changes of the last revision follow. */
+  /** A WatchResponse with all the events but no watch ID. Undefined if the last revision is incomplete. */
   readonly response: Uint8Array | undefined
   /**
-   * The events of that revision, one after the other; empty if there are none. One revision can have millions of events, and all
-   * watchers hold the same bytes until it is whole.
+   * The concatenated events of the incomplete revision; empty if there is none. One revision can have millions of
+   * events, so all watchers share these bytes until it is complete.
    */
   readonly unfinished: Uint8Array
 }
 
-/** The news with events as etcd's clients get them. */
+/** Creates the format that encodes watch events for etcd clients. */
 export function etcdNews(node: EtcdNode): NewsForm<EtcdNews> {
   const responseOf = (revision: number, events: readonly EncodedEvent[]): Uint8Array | undefined => {
     if (events.length === 0 || events.at(-1)!.revision > revision) return undefined
@@ -529,7 +542,7 @@ export function etcdNews(node: EtcdNode): NewsForm<EtcdNews> {
   }
 }
 
-/** The bytes of events, one after the other. */
+/** Concatenates encoded events. */
 export function joined(events: readonly EncodedEvent[]): Uint8Array {
   return events.length === 0 ? NO_BYTES : Buffer.concat(events.map(({ bytes }) => bytes))
 }
@@ -537,7 +550,7 @@ export function joined(events: readonly EncodedEvent[]): Uint8Array {
 function encodedEvent({ entry, previous }: WatchEvent): EncodedEvent {
   const { modRevision: revision, version } = entry
   const isDeletion = version === 0
-  // A deletion shows only its revision.
+  // A delete event carries only its mod revision.
   const shown = isDeletion ? { ...entry, createRevision: 0, lease: 0n } : entry
   const size =
     (isDeletion ? 2 : 0) +

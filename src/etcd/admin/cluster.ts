@@ -22,7 +22,11 @@ const NO_CHANGE: MemberChangeRequest = Object.freeze({
   featureLevel: 0,
 })
 
-/** The unary methods of `etcdserverpb.Cluster`. @param memberOf a member as etcd's clients see it */
+/**
+ * The unary methods of `etcdserverpb.Cluster`.
+ *
+ * @param toEtcdMember converts a member to etcd's representation
+ */
 export function clusterAnswers(
   node: EtcdNode,
   memberOf: (member: MemberStatus) => object,
@@ -61,7 +65,7 @@ export function clusterAnswers(
       const list = linearizable ? await members(caller) : node.replica.memberChanges.list()
       return { header: node.header(0), members: list.map(memberOf) }
     },
-    // It is only announced. The node that joins with this address takes its place, and becomes a voter when it can.
+    // Only reserves a place. The node that joins with this address takes it, and is promoted once it has caught up.
     async MemberAdd({ peerURLs, isLearner }: OfUrls & { readonly isLearner: boolean }, caller) {
       const peerAddress = addressIn(peerURLs)
       if ((await members(caller)).some((member) => member.peerAddress === peerAddress))
@@ -79,7 +83,7 @@ export function clusterAnswers(
   }
 }
 
-/** The first `host:port` of some URLs: a node has one. Throws EtcdError if it is none. */
+/** Returns the `host:port` of the first URL, since a node has only one. Throws EtcdError if it is invalid. */
 function addressIn([url = '']: readonly string[]): string {
   const address = /^https?:\/\/([^/]+:\d+)\/?$/.exec(url)?.[1]
   if (address === undefined) throw errors.badUrls

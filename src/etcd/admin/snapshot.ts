@@ -9,17 +9,17 @@ import type { Method } from '../messages.ts'
 import type { EtcdNode } from '../node.ts'
 import { ETCD_CLUSTER_VERSION } from './maintenance.ts'
 
-/** Writes a temporary file for etcd, of this node's state at `leastRevision` or later. */
+/** Writes this node's state, at `minRevision` or later, to a temporary file in etcd's format. */
 export type WriteSnapshot = (leastRevision: number, signal: AbortSignal) => Promise<SnapshotFile>
 
 interface SnapshotFile extends AsyncDisposable {
   readonly revision: number
-  /** The size without the hash, which is the last piece. */
+  /** The size excluding the hash, which is the last chunk. */
   readonly databaseBytes: number
   pieces(): AsyncIterable<Uint8Array>
 }
 
-/** `Maintenance.Snapshot`: streams this node's state as a file that `etcdutl snapshot restore` takes. */
+/** `Maintenance.Snapshot`: streams this node's state as a file for `etcdutl snapshot restore`. */
 export function snapshotResponder(
   node: EtcdNode,
   method: Method,
@@ -33,7 +33,7 @@ export function snapshotResponder(
     if (running >= MOST_BACKUPS) throw errors.tooManyRequests
     running++
     try {
-      // A caller has one listener, which the read must not replace.
+      // A caller holds only one cancellation listener, and the read must not replace ours.
       const whenCancelled = (run: () => void): void => gone.signal.addEventListener('abort', run)
       await using file = await write(await currentRevision(node, { ...caller, whenCancelled }), gone.signal)
       const header = node.header(file.revision)
@@ -44,7 +44,7 @@ export function snapshotResponder(
         await unlessStalled(node, send(method.responseSerialize(response)))
       }
     } catch (error) {
-      // Damage is permanent: the node must stop.
+      // Corruption is permanent, so the node must stop.
       if (error instanceof DamagedDataError) node.replica.fail(error)
       if (error instanceof UnavailableError) throw new EtcdError(status.UNAVAILABLE, error.message)
       if (!(error instanceof DiskFullError)) throw error
@@ -56,13 +56,13 @@ export function snapshotResponder(
   }
 }
 
-/** As in etcd, a node without a leader gives what it has: it may be the last one left. */
+/** As in etcd, a node without a leader serves its local state, since it may be the only survivor. */
 async function currentRevision({ replica, store }: EtcdNode, caller: Caller): Promise<number> {
   if (replica.view().leader === undefined) return replica.machine.revision
   return (await store.read(ANYTHING, caller)).revision
 }
 
-/** Gives up on a client that stops reading, which would otherwise keep the temporary files forever. */
+/** Times out if the client stops reading, which would otherwise keep the temporary files around forever. */
 function unlessStalled({ clock }: EtcdNode, sending: Promise<void>): Promise<void> {
   return new Promise((resolve, reject) => {
     const message = `the client has not read any snapshot data for ${STALL_MS / 60_000} minutes`

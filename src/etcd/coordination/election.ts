@@ -40,7 +40,7 @@ export function electionAnswers(
       const patient = await Patient.of(caller, callers)
       const queue = new KeyQueue(node, name)
       const place = await queue.join(leaseOfPut(request.lease), value, patient)
-      // It may have campaigned before, with another value.
+      // The caller may have campaigned earlier with a different value.
       if (place.value !== undefined && Buffer.compare(place.value, value) !== 0)
         await queue.change(place, proposal(place, value), patient)
       if ((await queue.wait(place, patient)) === undefined) throw NOT_LEADER
@@ -72,7 +72,9 @@ export function electionAnswers(
   }
 }
 
-/** `Election.Observe`: the leader, each of its proposals, and then those of the next one. */
+/**
+ * `Election.Observe`: streams the current leader and each value it proclaims, then does the same for its successors.
+ */
 export function observeHandler(
   node: EtcdNode,
   callers: Pick<Callers, 'userOf'>,
@@ -98,7 +100,7 @@ export function observeHandler(
 
 function placeOf(leader: LeaderKey | null): Place {
   if (leader === null) throw NO_LEADER_KEY
-  // No key was created at a negative revision, nor at the largest one.
+  // A negative revision must match no key, so map it to the maximum revision, which matches none either.
   const revision = leader.rev.startsWith('-') ? Number.MAX_SAFE_INTEGER : uint(leader.rev)
   return { key: leader.key, revision, lease: leaseOfPut(leader.lease) }
 }

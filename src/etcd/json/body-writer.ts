@@ -2,19 +2,21 @@ import type { PlainResponse } from '../../rpc/plain-request.ts'
 import type { Turns } from '../../rpc/turns.ts'
 import type { Chunk } from './responses.ts'
 
-/** Small chunks are written together up to this many bytes. */
+/** Small chunks are coalesced into writes of up to this many bytes. */
 const WRITE_BYTES = 64 * 1024
-/** At most this many chunks are produced in one step. Empty ones take time, too. */
+/** Maximum number of chunks produced per step. Empty chunks take time too. */
 const CHUNKS_PER_STEP = 8
 
-/** Bodies with more than a little waiting are congested while all together have more than this, in bytes. */
+/**
+ * Once all bodies together have queued more than this many bytes, any body above `SMALL_BACKLOG_BYTES` is congested.
+ */
 const NODE_CONGESTED_BYTES = 32 * 1024 * 1024
 const MODEST_BYTES = 16 * 1024
 
-/** What the bodies of a node share. */
+/** State shared by all response bodies on a node. */
 export interface BodyPool {
   readonly turns: Pick<Turns, 'result'>
-  /** The size of all messages that wait, in bytes. */
+  /** Total size of all queued messages, in bytes. */
   waitingBytes: number
 }
 
@@ -23,9 +25,9 @@ interface Message {
   readonly bytes: number
 }
 
-/** Writes the body of a response in its connection's turns, and produces no more of it than the client reads. */
+/** Writes a response body during its connection's turns, producing it only as fast as the client reads. */
 export class BodyWriter {
-  /** The size of the messages that have not been written completely, in bytes. */
+  /** Total size of the messages not yet fully written, in bytes. */
   waitingBytes = 0
   readonly #response: PlainResponse
   readonly #pool: BodyPool
@@ -38,7 +40,7 @@ export class BodyWriter {
   #isFramedHere = false
   #drained: (() => void) | undefined
 
-  /** @param progressed is called after the client has taken something, and never during a call of a method */
+  /** @param onProgress called after the client has consumed data, never synchronously from a method */
   constructor(response: PlainResponse, pool: BodyPool, connection: unknown, progressed: () => void) {
     this.#response = response
     this.#pool = pool
@@ -57,7 +59,7 @@ export class BodyWriter {
     return this.waitingBytes > MODEST_BYTES && this.#pool.waitingBytes > NODE_CONGESTED_BYTES
   }
 
-  /** @param bytes the memory that the message takes until it is written */
+  /** @param bytes the memory that the message occupies until it is written */
   add(chunks: Iterator<Chunk, void>, bytes: number): void {
     if (this.#isClosed || this.#isEnding) return
     this.#queue.add({ chunks, bytes })
@@ -67,8 +69,8 @@ export class BodyWriter {
   }
 
   /**
-   * Like `add`, and makes the message exactly one chunk of HTTP/1.1, because clients such as etcd3gw parse each chunk as JSON.
-   * Node would make a chunk of each write, or of all corked ones. Do not mix it with `add`.
+   * Like `add`, but sends the message as exactly one HTTP/1.1 chunk, because clients such as etcd3gw parse each chunk
+   * as JSON. Node would emit one chunk per write, or one for all corked writes. Do not mix with `add`.
    */
   addWhole(chunks: Iterator<Chunk, void>, bytes: number): void {
     this.#isFramedHere ||= this.#response.chunkedEncoding === true
@@ -77,14 +79,14 @@ export class BodyWriter {
     this.add(framed(chunks), bytes)
   }
 
-  /** Ends the response after all messages. */
+  /** Ends the response after all queued messages. */
   end(): void {
     this.#isEnding = true
     this.#start()
   }
 
   #start(): void {
-    // The status has been sent, so only a broken connection can tell the client of an error.
+    // The status has already been sent, so the only way to signal an error is to drop the connection.
     if (!this.#isWriting) this.#writeAll().catch(() => this.#response.destroy())
   }
 
@@ -97,7 +99,7 @@ export class BodyWriter {
     }
     this.#isWriting = false
     if (!this.#isEnding || this.#isClosed) return
-    // Node writes the last chunk.
+    // Let Node write the terminating chunk.
     if (this.#isFramedHere) this.#response.chunkedEncoding = true
     this.#response.end()
   }
@@ -106,7 +108,7 @@ export class BodyWriter {
     const response = this.#response
     let hasRoom = true
     let [bytes, count] = [0, 0]
-    // Otherwise Node would call the system after this turn, where the time is not counted.
+    // Otherwise Node would make the system call after this turn, where its time is not accounted for.
     response.cork()
     for (const message of this.#queue) {
       while (bytes < WRITE_BYTES && count < CHUNKS_PER_STEP) {
@@ -133,12 +135,12 @@ export class BodyWriter {
   }
 }
 
-/** One chunk of HTTP/1.1 (RFC 9112, section 7.1). Its pieces are not copied, because watches share them. */
+/** Frames one HTTP/1.1 chunk (RFC 9112, section 7.1). The parts are not copied, because watches share them. */
 function* framed(chunks: Iterator<Chunk, void>): Generator<Chunk, void, void> {
   const pieces: Chunk[] = []
   let length = 0
   for (let next = chunks.next(); next.done !== true; next = chunks.next()) {
-    // Lets the writer end its step.
+    // Give the writer a chance to end its step.
     if (pieces.push(next.value) > 1) yield ''
     length += Buffer.byteLength(next.value)
   }

@@ -1,6 +1,6 @@
 import type { PackageDefinition } from '@grpc/proto-loader'
 
-/** A field as its descriptor has it. */
+/** A protobuf field descriptor. */
 export interface Field {
   readonly name: string
   readonly number: number
@@ -9,7 +9,7 @@ export interface Field {
   readonly typeName: string
 }
 
-/** An enum as its descriptor has it. */
+/** A protobuf enum descriptor. */
 export interface EnumType {
   readonly name: string
   readonly value: readonly { readonly name: string; readonly number: number }[]
@@ -22,12 +22,12 @@ interface MessageType {
 
 type Fields = Record<string, unknown>
 
-/** The JSON of a request is wrong. The words are those of grpc-gateway, which clients of etcd know. */
+/** The request's JSON is invalid. Messages match those of grpc-gateway, which etcd clients expect. */
 export class JsonError extends Error {}
 
 /**
- * Translates JSON to the objects that the generic encoder takes, as protobuf's JSON mapping says. It is lenient: numbers may be
- * numbers or strings, names may be in camel case, and fields and names of enums that it does not know do not matter.
+ * Converts JSON to objects for the generic encoder, following protobuf's JSON mapping. It is lenient: numbers may be
+ * quoted, names may be in camel case, and unknown fields and enum names are ignored.
  */
 export class JsonCodec {
   readonly #protos: PackageDefinition
@@ -37,17 +37,17 @@ export class JsonCodec {
   }
 
   /**
-   * Reads a request. As with etcd, nothing after the first JSON value matters, and without any, the request is empty. Throws
-   * JsonError.
+   * Parses a request. As in etcd, anything after the first JSON value is ignored, and an empty body is an empty
+   * request. Throws JsonError.
    *
-   * @param type its full name, such as `etcdserverpb.RangeRequest`
+   * @param type the fully qualified message name, such as `etcdserverpb.RangeRequest`
    */
   read(type: string, text: string): object {
     const [first = '{}'] = valuesIn(text)
     return this.#readOne(type, first)
   }
 
-  /** Reads requests that follow one another, each when it is asked for. Throws JsonError at one that is wrong. */
+  /** Lazily parses a sequence of requests. Throws JsonError at the first invalid one. */
   *readAll(type: string, text: string): Generator<object, void, void> {
     for (const value of valuesIn(text)) yield this.#readOne(type, value)
   }
@@ -120,7 +120,7 @@ export class JsonCodec {
     return (inner ?? (this.#protos[this.nameOf(type, typeName)]!.type as EnumType)).value
   }
 
-  /** The full name of a type, as a message of `type` names it. */
+  /** Resolves a type name used in the message `type` to its fully qualified name. */
   nameOf(type: string, name: string): string {
     if (name.includes('.') && this.#protos[name] !== undefined) return name
     const inPackage = `${type.split('.')[0]}.${name}`
@@ -128,16 +128,16 @@ export class JsonCodec {
   }
 }
 
-/** Both alphabets, with or without the last signs. */
+/** Standard or URL-safe alphabet, with optional padding. */
 const BASE64 = /^[A-Za-z0-9+/_-]*={0,2}$/
 
-/** A number as JSON has it. */
+/** A JSON number. */
 const NUMBER = /^(-?)(0|[1-9]\d*)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/
-/** No text of a number of 64 bits needs more characters than this, however it is written. */
+/** Long enough for any reasonable spelling of a 64-bit number. */
 const MOST_CHARACTERS = 100
 const MOST_DIGITS = 20
 
-/** A number that JavaScript may not hold exactly, or not as it was written. */
+/** A number literal that JavaScript might not represent exactly, or as it was written. */
 class Numeral {
   readonly text: string
 
@@ -146,7 +146,10 @@ class Numeral {
   }
 }
 
-/** The whole number that a number or a text means: 100 for `1e2` and `"100.0"`. Undefined if it is none, or far too large. */
+/**
+ * Parses a number or string as an integer: 100 for `1e2` and `"100.0"`. Returns undefined if it is not an integer or
+ * is far too large.
+ */
 function wholeNumber(value: unknown): bigint | undefined {
   if (typeof value !== 'number' && typeof value !== 'string' && !(value instanceof Numeral)) return undefined
   const text = value instanceof Numeral ? value.text : String(value)
@@ -166,7 +169,7 @@ function fits(number: bigint, type: string): boolean {
   return (type.startsWith('TYPE_U') ? BigInt.asUintN(bits, number) : BigInt.asIntN(bits, number)) === number
 }
 
-/** A value as it was in the request; of one with parts, only how it begins. */
+/** Formats a value as it appeared in the request. For an object or array, returns only the opening token. */
 function shown(value: unknown): string {
   if (value instanceof Numeral) return value.text
   return Array.isArray(value) ? '[' : isObject(value) ? '{' : JSON.stringify(value)
@@ -184,7 +187,9 @@ function unexpected(text: string, field: Field, value: unknown): JsonError {
   return wrong(text, 'syntax error', field, value, `unexpected token ${shown(value)}`)
 }
 
-/** Says where in the text a value is wrong. The text is searched only now: few requests are wrong. */
+/**
+ * Creates an error with the position of an invalid value. The position is only computed here, since errors are rare.
+ */
 function wrong(text: string, what: string, { name }: Field, value: unknown, words: string): JsonError {
   const before = `"(?:${name}|${inCamelCase(name)})"\\s*:\\s*${Array.isArray(value) ? '' : '\\[?\\s*'}`
   const places = [...text.matchAll(new RegExp(before, 'g'))]
@@ -195,7 +200,7 @@ function wrong(text: string, what: string, { name }: Field, value: unknown, word
   return new JsonError(`proto: ${what === '' ? '' : `${what} `}${position}: ${words}`)
 }
 
-/** The complaints of Node's parser, each with that of Go's. */
+/** Maps Node's JSON parser errors to their Go equivalents. */
 const EXPECTATIONS: readonly (readonly [node: RegExp, go: string])[] = [
   [/property name or '}'/, 'looking for beginning of object key string'],
   [/double-quoted property name/, 'looking for beginning of object key string'],
@@ -205,10 +210,10 @@ const EXPECTATIONS: readonly (readonly [node: RegExp, go: string])[] = [
   [/after JSON/, 'after top-level value'],
 ]
 
-/** Requests are read recursively. The deepest transaction that a node accepts has about 25 levels of JSON. */
+/** Requests are parsed recursively. The deepest transaction that a node accepts has about 25 levels of JSON. */
 const MAX_DEPTH = 100
 
-/** Splits a text into the JSON values that follow one another in it. What is no value is left to the parser. */
+/** Splits text into consecutive JSON values. Malformed input is passed on for the parser to reject. */
 function* valuesIn(text: string): Generator<string> {
   let from = 0
   let depth = 0
@@ -227,12 +232,17 @@ function* valuesIn(text: string): Generator<string> {
   if (/\S/.test(rest)) yield rest
 }
 
-/** A number with 16 digits or more, a fraction or an exponent. It begins a value, so base64 has none. */
+/**
+ * A number with 16 or more digits, a fraction or an exponent. It must start a value, so it never matches inside
+ * base64.
+ */
 const INEXACT_NUMBER = /([:,[\s])(-?(?:\d{16}|\d+(?=[.eE]))[\d.eE+-]*)/
 
-/** Reads such numbers as they are written. `JSON.parse` would change their last digits, and a lease would be another one. */
+/**
+ * Parses JSON, preserving such numbers as written. `JSON.parse` would round them, turning one lease ID into another.
+ */
 function withExactNumbers(text: string): unknown {
-  // No message has a field without a name, so this stands for a number only.
+  // No message has a field with an empty name, so this marker can only stand for a number.
   const marked = text
     .split(/("[^"\\]*(?:\\.[^"\\]*)*")/)
     .map((part, i) => (i % 2 === 1 ? part : part.replaceAll(new RegExp(INEXACT_NUMBER, 'g'), '$1{"":"$2"}')))

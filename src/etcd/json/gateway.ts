@@ -15,16 +15,16 @@ import { type Chunk, JsonResponses } from './responses.ts'
 import type { Caller, IncomingListener } from '../../rpc/message-stream.ts'
 import type { EtcdStream } from '../calls.ts'
 
-/** A request body of this size is read whatever the settings, in bytes. */
+/** Request bodies of up to this many bytes are always accepted, regardless of the settings. */
 const MIN_BODY_LIMIT = 4 * 1024 * 1024
 
-/** A response of up to this many encoded bytes is sent in one piece, with its length. */
+/** A response of up to this many encoded bytes is sent in one write, with a Content-Length. */
 const SMALL_BYTES = 64 * 1024
 
-/** A message that waits counts this many bytes more than it has, for the objects around it. */
+/** Extra bytes counted per queued message, for the objects that hold it. */
 const MESSAGE_OVERHEAD = 1024
 
-/** A client that takes nothing of a large response for this long loses it, in milliseconds. */
+/** A large response is aborted if the client reads none of it for this long, in milliseconds. */
 const STALLED_MS = 30_000
 
 const JSON_TYPE = 'application/json'
@@ -34,7 +34,7 @@ const SERVICES = ['KV', 'Watch', 'Lease', 'Cluster', 'Maintenance', 'Auth'].map(
   (name) => `etcdserverpb.${name}`,
 )
 
-/** The HTTP status that grpc-gateway has for each code of gRPC. All others are 500. */
+/** grpc-gateway's mapping from gRPC codes to HTTP statuses. All other codes map to 500. */
 const HTTP_STATUS: Readonly<Record<number, number>> = {
   [status.CANCELLED]: 499,
   [status.INVALID_ARGUMENT]: 400,
@@ -57,20 +57,26 @@ interface Route {
   readonly responseType: string
 }
 
-/** Answers a request if it is for etcd's JSON API. Returns false if it is not. @param path the path, without the query */
+/**
+ * Handles a request for etcd's JSON API. Returns false for any other request.
+ *
+ * @param path the path, without the query string
+ */
 export type JsonGateway = (path: string, request: PlainRequest, response: PlainResponse) => boolean
 
-/** etcd's API for those without gRPC: `POST /v3/…` with JSON, as grpc-gateway translates it, and `/version` and `/health`. */
+/** etcd's API for clients without gRPC: `POST /v3/…` with JSON, as in grpc-gateway, plus `/version` and `/health`. */
 export function jsonGateway(services: EtcdServices): JsonGateway {
   const { protos, node } = services
   const codec = new JsonCodec(protos)
-  // Leaves room for base64, and for the names of the fields.
+  // Leave room for base64 and field names.
   const maxBytes = Math.max(MIN_BODY_LIMIT, 2 * node.parts.maxRequestBytes + 1024 * node.parts.maxTxnOps)
   const routes = routesOf(protos)
   const responses = new JsonResponses(codec)
   const pool: BodyPool = { turns: new Turns(node.clock), waitingBytes: 0 }
 
-  /** A client that could send several messages by gRPC can do so here, one after the other. Throws JsonError. */
+  /**
+   * Parses the body. For a client-streaming method, it may contain several consecutive requests. Throws JsonError.
+   */
   async function requestsIn(text: string, route: Route, { connection }: Caller): Promise<Uint8Array[]> {
     const { method, requestType } = route
     if (!method.requestStream) return [method.requestSerialize(codec.read(requestType, text))]
@@ -107,7 +113,7 @@ export function jsonGateway(services: EtcdServices): JsonGateway {
       const requests = await requestsIn(text, route, caller)
       const stream = services.streams.get(method.path)
       if (stream !== undefined) {
-        // The stream would never hear that its client has left.
+        // The client has already disconnected, and the stream would never be notified.
         if (response.destroyed) return
         const lineOf = (message: Outgoing): Iterator<Chunk, void> =>
           responses.chunks(responseType, message, '{"result":', '}\n')
@@ -128,7 +134,7 @@ export function jsonGateway(services: EtcdServices): JsonGateway {
     }
   }
 
-  /** The read that writes the slices keeps its part of the node's budget, and ends if the client stalls. */
+  /** The read job that writes the slices holds its share of the node's budget, and stops if the client stalls. */
   function respondInSlices(
     response: PlainResponse,
     type: string,
@@ -183,7 +189,7 @@ const VERSIONS = Object.freeze({
   storage: ETCD_CLUSTER_VERSION,
 })
 
-/** The methods by path. The .proto files say which path each has. */
+/** Maps HTTP paths to methods, as declared in the .proto files. */
 function routesOf(protos: PackageDefinition): ReadonlyMap<string, Route> {
   const routes = new Map<string, Route>()
   for (const service of [...SERVICES, 'v3lockpb.Lock', 'v3electionpb.Election']) {
@@ -212,7 +218,7 @@ interface HttpRule {
   readonly additional_bindings?: { readonly post: string }
 }
 
-/** The caller of a request, who may go away before it is answered. */
+/** Creates the caller for a request. It is canceled if the client disconnects before the response is complete. */
 function callerOf(request: PlainRequest, response: PlainResponse): Caller {
   let cancelled: (() => void) | undefined
   response.once('close', () => {
@@ -240,18 +246,18 @@ function refuse(response: PlainResponse, { code, details }: CallStatus): void {
 }
 
 function end(response: PlainResponse, code: number, type: string, text: string): void {
-  // A body that ended normally would look complete.
+  // Drop the connection, because ending the body normally would make it look complete.
   if (response.headersSent) return void response.destroy()
   response.writeHead(code, { 'Content-Type': type, 'Content-Length': Buffer.byteLength(text) })
   response.end(text)
 }
 
-/** The headers of a request, as those of gRPC are read. etcd's gateway takes them with a prefix, too. */
+/** Exposes HTTP headers as gRPC metadata. Like etcd's gateway, also accepts the `grpc-metadata-` prefix. */
 export function headersOf({ headers }: PlainRequest): EtcdStream['context']['headers'] {
   return { get: (name) => [headers[name] ?? headers[`grpc-metadata-${name}`]].flat()[0] }
 }
 
-/** A stream whose client speaks JSON: all requests are in one body, and each response is a line. */
+/** A stream for a JSON client: all requests arrive in one body, and each response is one line. */
 class JsonStream implements EtcdStream {
   readonly context: EtcdStream['context']
   readonly authorization: string | undefined
@@ -261,12 +267,12 @@ class JsonStream implements EtcdStream {
   readonly #lineOf: (message: Outgoing) => Iterator<Chunk, void>
   #listener: IncomingListener | undefined
   #requests: readonly Uint8Array[] = []
-  /** The number of them that the service has got. */
+  /** The number of requests delivered to the service so far. */
   #passed = 0
   #isPaused = false
   #hasEnded = false
 
-  /** @param lineOf translates a response to JSON */
+  /** @param toLine converts a response to a line of JSON */
   constructor(
     request: PlainRequest,
     response: PlainResponse,
@@ -283,7 +289,7 @@ class JsonStream implements EtcdStream {
     response.on('close', () => this.#listener?.closed(undefined))
   }
 
-  /** Passes the requests to the service. It may pause them. */
+  /** Delivers the requests to the service, which may pause delivery. */
   hearRequests(requests: readonly Uint8Array[]): void {
     this.#requests = requests
     this.#passOn()
@@ -314,7 +320,7 @@ class JsonStream implements EtcdStream {
     return false
   }
 
-  /** The headers wait for the first response: a request that fails before it has the HTTP status of its error. */
+  /** Headers are deferred until the first response, so that an earlier failure still gets its own HTTP status. */
   begin(): void {}
 
   #begin(code: number): void {
@@ -358,7 +364,7 @@ class JsonStream implements EtcdStream {
   }
 }
 
-/** A unary call that came from within this process, for a caller who came in another way. */
+/** A unary call made in-process on behalf of a caller that used another protocol. */
 class LocalCall implements UnaryCall {
   readonly path: string
   readonly request: Uint8Array
@@ -376,7 +382,7 @@ class LocalCall implements UnaryCall {
   readonly fail: (why: CallStatus) => void
   readonly #caller: Caller
 
-  /** @param ended how the call ends */
+  /** @param callbacks the functions that complete the call */
   constructor(
     path: string,
     request: Uint8Array,

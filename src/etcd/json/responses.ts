@@ -1,16 +1,16 @@
 import { isInParts, type Outgoing } from '../../rpc/message-framing.ts'
 import type { Field, JsonCodec } from './codec.ts'
 
-/** A piece of JSON. */
+/** A fragment of JSON text. */
 export type Chunk = string | Uint8Array
 
 /** JSON is produced in chunks of about this many characters. */
 const CHUNK_LENGTH = 64 * 1024
-/** The bytes that make a chunk in base64. A multiple of 3, so that no padding comes in between. */
+/** Input bytes per chunk of base64. A multiple of 3, so that there is no padding between chunks. */
 const BASE64_BYTES = (CHUNK_LENGTH / 4) * 3
-/** The search for the fields of a message is interrupted after this many. */
+/** Scanning a message's fields yields after this many. */
 const FIELDS_PER_STEP = 8192
-/** The parts of a watch response are converted once for all watches if they have at least this many bytes. */
+/** Watch response parts of at least this many bytes are converted once and shared by all watches. */
 const SHARED_BYTES = 256
 
 const WATCH_RESPONSE = 'etcdserverpb.WatchResponse'
@@ -18,30 +18,30 @@ const EVENT = 'mvccpb.Event'
 /** `events` is the last field of a WatchResponse. */
 const EVENTS_FIELD = 11
 const LENGTH_DELIMITED = 2
-/** The size of a tag and a varint at most. */
+/** Maximum size of a tag plus a varint. */
 const MAX_HEAD_BYTES = 15
 
-/** The steps of a conversion. The caller takes the text that has accumulated. */
+/** A conversion in steps. After each one, the caller takes the accumulated text. */
 type Steps = Generator<void, void, void>
 
 interface Output {
   text: string
-  /** True while the conversion waits for bytes that have not arrived. */
+  /** True while the conversion is waiting for more input. */
   isWaiting?: boolean
 }
 
 /** A part of a watch response. */
 interface WatchPart {
-  /** All fields but the events, encoded. */
+  /** All encoded fields except the events. */
   readonly others: readonly Uint8Array[]
-  /** The events with commas between them, as far as any watch has needed them; undefined if there are none. */
+  /** The comma-separated events, converted only as far as some watch has needed them. Undefined if there are none. */
   readonly events: { readonly chunks: Chunk[]; readonly rest: Iterator<string, void> } | undefined
 }
 
 /**
- * Converts encoded responses to JSON, as protobuf's JSON mapping says, with the names of the .proto files. Numbers of 64 bits
- * are strings, bytes are base64, and what is empty is left out. Each chunk takes little time, and is made only when it is asked
- * for. Chunks may be empty.
+ * Converts encoded responses to JSON, following protobuf's JSON mapping with the field names from the .proto files.
+ * 64-bit numbers are strings, bytes are base64, and empty fields are omitted. Chunks are produced lazily, each in
+ * little time, and may be empty.
  */
 export class JsonResponses {
   readonly #codec: JsonCodec
@@ -51,7 +51,11 @@ export class JsonResponses {
     this.#codec = codec
   }
 
-  /** The JSON of a message between two texts. @param type its full name, such as `etcdserverpb.RangeResponse` */
+  /**
+   * Yields the JSON for a message, between `before` and `after`.
+   *
+   * @param type the fully qualified message name, such as `etcdserverpb.RangeResponse`
+   */
   chunks(type: string, message: Outgoing, before = '', after = ''): Generator<Chunk, void, void> {
     const parts = isInParts(message) ? message : [message]
     if (type === WATCH_RESPONSE && parts.some(({ length }) => length >= SHARED_BYTES))
@@ -62,9 +66,9 @@ export class JsonResponses {
   }
 
   /**
-   * Converts a message of `length` bytes that arrives in slices. Its fields must be in the order of the .proto file, except
-   * within a KeyValue. Returns the function that takes the next slice, and gives the JSON up to there. That must be used up
-   * before the next call.
+   * Converts a message of `length` bytes that arrives in slices. Its fields must be in .proto order, except within a
+   * KeyValue. Returns a function that takes the next slice and yields the JSON up to that point. Its output must be
+   * fully consumed before the next call.
    */
   inSlices(type: string, length: number): (slice: Uint8Array) => Generator<Chunk, void, void> {
     const reader = new PartsReader([])
@@ -80,7 +84,10 @@ export class JsonResponses {
     }
   }
 
-  /** Each part must consist of whole fields. Watches that get the same events have the same parts, and share their JSON. */
+  /**
+   * Each part must consist of whole fields. Watches that receive the same events have the same parts, and share their
+   * JSON.
+   */
   *#watchResponse(parts: readonly Uint8Array[], before: string, after: string): Generator<Chunk, void, void> {
     const known = parts.map((part) => this.#watchPart(part))
     const others = new PartsReader(known.flatMap((part) => part.others))
@@ -96,7 +103,7 @@ export class JsonResponses {
         if (at === events.chunks.length) {
           const { done, value } = events.rest.next()
           if (done === true) break
-          // A socket copies a string, but not a buffer.
+          // Sockets copy strings, but not buffers.
           events.chunks.push(value.length < 4096 ? value : Buffer.from(value))
         }
         const chunk = events.chunks[at]!
@@ -141,9 +148,9 @@ export class JsonResponses {
     }
   }
 
-  /** Converts the message from the reader's position up to `end`, and leaves the reader there. */
+  /** Converts the message from the reader's position to `end`, and leaves the reader at `end`. */
   *#message(type: string, reader: PartsReader, end: number, out: Output): Steps {
-    // JSON has the fields in the order of the .proto file, which need not be that of the encoding.
+    // The JSON lists fields in .proto order, which may differ from their encoded order.
     const first: number[] = []
     const last: number[] = []
     const isWhole = end <= reader.length
@@ -173,7 +180,7 @@ export class JsonResponses {
         }
         const to = reader.at
         reader.at = reader.valueAt
-        // Entries keep the order of fields that they have in Balsa's own responses, so each has to arrive completely.
+        // Entries keep the field order of Balsa's own responses, so each one must have arrived in full.
         if (!isWhole && (field.type !== 'TYPE_MESSAGE' || field.typeName.endsWith('KeyValue')))
           yield* arrival(reader, to, out)
         if (field.type === 'TYPE_MESSAGE') {
@@ -185,7 +192,7 @@ export class JsonResponses {
           for (; to - reader.at > BASE64_BYTES; yield) out.text += reader.text(BASE64_BYTES, 'base64')
           out.text += `${reader.text(to - reader.at, 'base64')}"`
         } else {
-          // Lists of numbers may be packed.
+          // Repeated numeric fields may be packed.
           while (reader.at < to || field.type === 'TYPE_STRING') {
             const value = this.#scalar(type, field, reader, to, isList)
             if (value !== undefined) out.text += (count++ === 0 ? name : ',') + value
@@ -203,13 +210,13 @@ export class JsonResponses {
     reader.at = end
   }
 
-  /** Undefined for an empty value outside a list. */
+  /** Returns undefined for a default value outside a list. */
   #scalar(type: string, field: Field, reader: PartsReader, to: number, isList: boolean): string | undefined {
     if (field.type === 'TYPE_STRING') {
       const text = reader.text(to - reader.at, 'utf8')
       return isList || (text !== '' && text !== '0') ? JSON.stringify(text) : undefined
     }
-    // Up to seven bytes hold 49 bits, which a number has exactly.
+    // Up to seven bytes hold 49 bits, which a `number` represents exactly.
     const number = to - reader.at <= 7 ? reader.varint() : reader.longVarint(field.type.startsWith('TYPE_U'))
     if (!isList && Number(number) === 0) return undefined
     if (field.type === 'TYPE_BOOL') return String(Number(number) !== 0)
@@ -236,18 +243,18 @@ function* chunksOf(steps: Steps, out: Output, after = ''): Generator<string, voi
   yield out.text + after
 }
 
-/** Reads protobuf that this process has encoded, without joining its parts. */
+/** Reads protobuf encoded by this process, without concatenating its parts. */
 class PartsReader {
-  /** The position after the last byte that has arrived. */
+  /** The position after the last byte received. */
   length: number
   /** The position of the next byte. */
   at = 0
-  /** The position of the value of the field that was skipped last, after its tag and length. */
+  /** The position of the last skipped field's value, after its tag and length. */
   valueAt = 0
   #parts: readonly Uint8Array[]
   #index = 0
   #part: Buffer = Buffer.alloc(0)
-  /** The position of the current part. */
+  /** The position at which the current part starts. */
   #start = 0
 
   constructor(parts: readonly Uint8Array[]) {
@@ -255,7 +262,7 @@ class PartsReader {
     this.length = parts.reduce((sum, { length }) => sum + length, 0)
   }
 
-  /** Adds a part, and forgets those before the position. */
+  /** Appends a part, and discards the parts before the current position. */
   append(part: Uint8Array): void {
     this.#parts = [...this.#parts, part]
     this.length += part.length
@@ -264,7 +271,7 @@ class PartsReader {
     this.#index = 0
   }
 
-  /** Returns the number of the field. etcd's API has no fields of fixed size. */
+  /** Returns the field number. etcd's API has no fixed-width fields. */
   skipField(): number {
     const tag = this.varint()
     this.valueAt = this.at
@@ -311,7 +318,7 @@ class PartsReader {
     return this.#part[offset]!
   }
 
-  /** Goes to the part with the next byte, and returns its offset there. */
+  /** Seeks to the part that contains the next byte, and returns the byte's offset in it. */
   #offset(): number {
     const offset = this.at - this.#start
     if (offset >= 0 && offset < this.#part.length) return offset

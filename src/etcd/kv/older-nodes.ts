@@ -10,12 +10,13 @@ import { keyRangeOf } from './ranges.ts'
 import type { FoundRange, TxnOutcome } from './responses.ts'
 import { transactionOf } from './txn.ts'
 
-/** Entries of which puts keep a part, by key as a latin1 string. */
+/** Entries whose value or lease a put keeps, indexed by key as a latin1 string. */
 type KeptEntries = ReadonlyMap<string, KeyEntry>
 
 /**
- * Runs a transaction while some nodes do not know the feature level `EtcdRules`. What it refers to is read before, and put into it. So
- * it is also refused for a branch that is not taken, and conditions of nested transactions see what was written before them.
+ * Runs a transaction while some nodes do not support the `EtcdRules` feature level. The data it refers to is read
+ * first and inlined. As a result, it can fail because of a branch that is not taken, and conditions in nested
+ * transactions see earlier writes.
  */
 export async function runForOlderNodes(
   node: EtcdNode,
@@ -33,7 +34,7 @@ export async function runForOlderNodes(
     let { succeeded } = answer
     let results = stepResultsOf(answer.results)
     if (keys.length > 0) {
-      // Somebody has changed an entry that was to be kept.
+      // An entry that a put keeps was modified concurrently, so retry.
       if (!succeeded) continue
       const [inner] = results
       if (inner?.type !== 'transaction') throw new Error('the nested transaction returned no result')
@@ -43,7 +44,7 @@ export async function runForOlderNodes(
   }
 }
 
-/** The keys of all puts that keep the value or the lease that there is. */
+/** The keys of all puts that keep the existing value or lease. */
 function keepingKeys({ success, failure }: TxnRequest): readonly Uint8Array[] {
   return [...success, ...failure].flatMap(({ request_put: put, request_txn: nested }) => {
     if (put) return put.ignore_value || put.ignore_lease ? [put.key] : []
@@ -51,7 +52,7 @@ function keepingKeys({ success, failure }: TxnRequest): readonly Uint8Array[] {
   })
 }
 
-/** All ranges that are to be read as they were at an older revision. */
+/** All ranges to be read at an earlier revision. */
 function rangesOfPast({ success, failure }: TxnRequest): readonly RangeRequest[] {
   return [...success, ...failure].flatMap(({ request_range: range, request_txn: nested }) => {
     if (range) return range.revision === '0' ? [] : [range]
@@ -59,7 +60,7 @@ function rangesOfPast({ success, failure }: TxnRequest): readonly RangeRequest[]
   })
 }
 
-/** Reads what a transaction wants of the past. One after the other, and no more than it may answer with. */
+/** Performs a transaction's historical reads one at a time, up to the response size limit. */
 async function readPast(
   node: EtcdNode,
   ranges: readonly RangeRequest[],
@@ -93,12 +94,15 @@ async function keptEntries(
   return kept
 }
 
-/** The same transaction with what its puts keep, and without reads of the past. Throws EtcdError if there is nothing to keep. */
+/**
+ * Inlines the values and leases that puts keep, and removes historical reads. Throws EtcdError if such a put's key
+ * does not exist.
+ */
 function complete({ compare, success, failure }: TxnRequest, kept: KeptEntries): TxnRequest {
   const completeOp = (op: RequestOp): RequestOp => {
     const { request_put: put, request_range: range, request_txn: nested } = op
     if (nested) return { request_txn: complete(nested, kept) }
-    // The step only keeps its place.
+    // This step is only a placeholder.
     if (range && range.revision !== '0')
       return { request_range: { ...range, revision: '0', count_only: true } }
     if (!put || !(put.ignore_value || put.ignore_lease)) return op
@@ -111,7 +115,7 @@ function complete({ compare, success, failure }: TxnRequest, kept: KeptEntries):
   return { compare, success: success.map(completeOp), failure: failure.map(completeOp) }
 }
 
-/** A transaction that is done only if the kept entries are still the same. */
+/** Wraps a transaction so that it runs only if the kept entries are unchanged. */
 function provided(transaction: Transaction, kept: KeptEntries): Transaction {
   return {
     conditions: [...kept.values()].map(({ key, modRevision }) => ({

@@ -5,34 +5,34 @@ import type { KeyEntry } from '../../wire/types.ts'
 import type { ReadJob } from '../read-job.ts'
 import type { RangeRead } from './ranges.ts'
 
-/** The size of the pages of a large range, if their entries are only copied. */
+/** Page size for a large range whose entries are only copied. */
 export const PAGE_BYTES = 512 * 1024
 
-/** The same if each entry becomes an object, which takes much longer. */
+/** Page size when each entry is decoded into an object, which is much slower. */
 export const DECODED_PAGE_BYTES = 64 * 1024
 
-/** The place from which a range is read. */
+/** The position from which a range is read. */
 export interface Cursor {
   readonly query: RangeQuery
-  /** 0 for the present. */
+  /** 0 for the latest revision. */
   readonly revision: number
-  /** True if this node's own state will do. */
+  /** True if this node's local state is sufficient. */
   readonly isStale: boolean
 }
 
-/** A part of a range. `more` is true only in the last one, if the limit has cut the range. */
+/** One page of a range. `more` is true only on the last page, and only if the limit truncated the range. */
 export interface Page<Entries> extends RangeRead<Entries> {
   readonly isLast: boolean
-  /** Reads this page, and the rest of the range, again. */
+  /** A cursor for rereading this page and the rest of the range. */
   readonly cursor: Cursor
 }
 
-/** The cursor for a revision that a read has shown to be committed. It needs no second confirmation. */
+/** A cursor at a revision that an earlier read showed to be committed, so it need not be confirmed again. */
 export function cursorAt({ node }: ReadJob, query: RangeQuery, revision: number): Cursor {
   return { query, revision, isStale: node.replica.machine.revision >= revision }
 }
 
-/** Reads a range in pages, which all show the store at one revision. A job that turns out to be large waits for admission. */
+/** Reads a range in pages, all at the same revision. A job that turns out to be large waits for admission. */
 export async function* readPages<Entries>(
   job: ReadJob,
   start: Cursor,
@@ -51,7 +51,10 @@ export async function* readPages<Entries>(
   }
 }
 
-/** Undefined if the job has to wait. The page is dropped then, so that waiting jobs hold neither memory nor a revision. */
+/**
+ * Returns undefined if the job must wait. The page is then discarded, so that waiting jobs hold neither memory nor a
+ * revision.
+ */
 async function readPage<Entries>(
   job: ReadJob,
   { query, revision, isStale }: Cursor,
@@ -75,12 +78,12 @@ async function readPage<Entries>(
 
 /** The query for the rest of a range. */
 export function queryAfter(query: RangeQuery, { length, lastKey }: RangeRead<unknown>): RangeQuery {
-  // A copy, so that the query does not keep the page in memory.
+  // Copy the key, so that the query does not keep the page in memory.
   const rest = query.reverse ? { to: Buffer.from(lastKey!) } : { from: keyAfter(lastKey!) }
   return { ...query, ...rest, limit: query.limit && query.limit - length, total: false }
 }
 
-/** A page with its entries as objects. */
+/** Decodes a page's entries into objects. */
 export function decoded({ revision, entries: found, rest }: ReadAnswer): RangeRead<readonly KeyEntry[]> {
   const entries = [...found] as readonly KeyEntry[]
   const { more = false, count = 0 } = rest ?? {}

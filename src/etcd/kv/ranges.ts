@@ -5,12 +5,12 @@ import { errors } from '../errors.ts'
 import type { EtcdRange, RangeRequest } from '../messages.ts'
 import type { Part } from '../read-job.ts'
 
-/** The numbers of `SortOrder` and `SortTarget`. */
+/** Values of the `SortOrder` and `SortTarget` enums. */
 const NONE = 0
 const DESCEND = 2
 const KEY = 0
 
-/** The ways to compare entries, in the order of `SortTarget`. */
+/** Comparators, indexed by `SortTarget`. */
 const TARGETS: readonly ((a: KeyEntry, b: KeyEntry) => number)[] = [
   (a, b) => Buffer.compare(a.key, b.key),
   (a, b) => a.version - b.version,
@@ -19,26 +19,26 @@ const TARGETS: readonly ((a: KeyEntry, b: KeyEntry) => number)[] = [
   (a, b) => Buffer.compare(a.value, b.value),
 ]
 
-/** The range of keys that etcd's two fields mean. */
+/** Converts etcd's `key` and `range_end` to a key range. */
 export function keyRangeOf({ key, range_end: end }: EtcdRange): KeyRange {
   if (end.length === 0) return { from: key, to: keyAfter(key) }
   if (end.length === 1 && end[0] === 0) return { from: key, to: undefined }
-  // etcd finds nothing where a range ends before it begins.
+  // In etcd, a range that ends before it starts is empty.
   return { from: key, to: Buffer.compare(key, end) > 0 ? key : end }
 }
 
-/** A plan to read a range: what the store does, and what is left to do with the entries. */
+/** A plan for reading a range: the store query, and the post-processing of its entries. */
 export interface RangePlan {
   readonly query: RangeQuery
-  /** Sorts all entries, which are then cut to the limit. Undefined if the store returns them in the right order. */
+  /** Sorts all entries before the limit is applied. Undefined if the store already returns them in order. */
   readonly sort: ((a: KeyEntry, b: KeyEntry) => number) | undefined
-  /** The most entries of the answer; 0: all. */
+  /** Maximum number of entries to return; 0 for no limit. */
   readonly limit: number
   readonly keysOnly: boolean
   readonly isDescending: boolean
 }
 
-/** The entries of a RangeResponse, encoded, and what its other fields say. */
+/** The encoded entries of a RangeResponse, and the values of its other fields. */
 export interface RangeParts {
   readonly revision: number
   readonly parts: readonly Part[]
@@ -46,12 +46,12 @@ export interface RangeParts {
   readonly count: number
 }
 
-/** True if the store was asked for the number of keys. Otherwise all of them are in the answer. */
+/** True if the query asks the store for a count. Otherwise, the response contains all of the keys. */
 export function isCounted({ query }: RangePlan): boolean {
   return query.total || query.countOnly
 }
 
-/** The answer to a read of a range, or of a part of it. */
+/** The result of reading all or part of a range. */
 export interface RangeRead<Entries> {
   readonly revision: number
   readonly entries: Entries
@@ -59,11 +59,11 @@ export interface RangeRead<Entries> {
   readonly length: number
   readonly lastKey: Uint8Array | undefined
   readonly more: boolean
-  /** The number of keys in the whole range; 0 if it was not asked for. */
+  /** The number of keys in the whole range; 0 unless requested. */
   readonly count: number
 }
 
-/** Plans the reading of a range. Throws EtcdError if the request makes no sense. */
+/** Plans a range read. Throws EtcdError if the request is invalid. */
 export function planOf(request: RangeRequest): RangePlan {
   const { sort_order: order, sort_target: target, keys_only: keysOnly } = request
   if (request.key.length === 0) throw errors.emptyKey
@@ -72,7 +72,7 @@ export function planOf(request: RangeRequest): RangePlan {
   const isReverse = target === KEY && order === DESCEND
   const compare = target === KEY ? undefined : TARGETS[target]
   const { from, to } = keyRangeOf(request)
-  // No revision is below 0.
+  // A negative maximum matches nothing.
   const isVoid = isBelowZero(request.max_mod_revision) || isBelowZero(request.max_create_revision)
   const minModRevision = isVoid ? Number.MAX_SAFE_INTEGER : uint(request.min_mod_revision)
   const maxModRevision = uint(request.max_mod_revision)
@@ -80,16 +80,16 @@ export function planOf(request: RangeRequest): RangePlan {
   const maxCreateRevision = uint(request.max_create_revision)
   const isFiltered = minModRevision + maxModRevision + minCreateRevision + maxCreateRevision > 0
   return {
-    // No spread here: V8 takes a microsecond for each property that follows one.
+    // Avoid spread here: V8 takes about a microsecond for each property that follows one.
     query: {
       from,
       to,
       limit: compare === undefined ? limit : 0,
       reverse: isReverse,
-      // Values that are sorted by have to be read.
+      // Sorting by value requires reading the values.
       keysOnly: keysOnly && compare !== TARGETS[4],
       countOnly: request.count_only,
-      // Otherwise, the entries are counted.
+      // Otherwise, the count is the number of entries returned.
       total: limit > 0 || isFiltered,
       delimiter: NO_BYTES,
       minModRevision,
@@ -106,7 +106,7 @@ export function planOf(request: RangeRequest): RangePlan {
   }
 }
 
-/** Sorts entries and cuts them to the limit. */
+/** Sorts the entries and applies the limit. */
 export function arranged(
   { sort, limit, keysOnly }: RangePlan,
   entries: readonly KeyEntry[],
@@ -121,7 +121,9 @@ function isBelowZero(given: string): boolean {
   return given.startsWith('-')
 }
 
-/** A number of 64 bits that has a meaning only above 0. What no store reaches is the largest safe number. */
+/**
+ * Parses a 64-bit number for which only positive values matter, clamping it between 0 and the largest safe integer.
+ */
 export function uint(given: string): number {
   return Math.min(Math.max(0, Number(given)), Number.MAX_SAFE_INTEGER)
 }

@@ -13,13 +13,16 @@ import { checkRevision, rangeParts } from './range.ts'
 import { keyRangeOf, planOf, uint } from './ranges.ts'
 import { conditionOf } from './txn.ts'
 
-/** This many ranges are confirmed together. They share one round of heartbeats. */
+/** The number of ranges confirmed together, sharing one round of heartbeats. */
 const BATCH = 32
 
-/** What an empty transaction reads to learn the revision. */
+/** The range that an empty transaction reads to get the revision. */
 const ANY_KEY: KeyRange = Object.freeze({ from: Buffer.of(0), to: Buffer.of(0, 0) })
 
-/** True if neither branch of a transaction can write. False if it is beyond the store's limits, so that the store refuses it. */
+/**
+ * True if neither branch can write. False if the transaction exceeds the store's limits, so that the store rejects
+ * it.
+ */
 export function onlyReads(request: TxnRequest): boolean {
   let items = 0
   const reads = ({ compare, success, failure }: TxnRequest, level: number): boolean => {
@@ -33,7 +36,7 @@ export function onlyReads(request: TxnRequest): boolean {
   return reads(request, 1)
 }
 
-/** The keys that a transaction may look at, in its conditions and in both branches. */
+/** All key ranges that a transaction may read, in its conditions and in both branches. */
 export function rangesOf(request: TxnRequest): KeyRange[] {
   return withNested(request)
     .flatMap((each) => [...each.compare, ...readsOf(each)])
@@ -49,7 +52,7 @@ function readsOf({ success, failure }: TxnRequest) {
   return [...success, ...failure].flatMap(({ request_range: range }) => range ?? [])
 }
 
-/** Runs a transaction that only reads, at one revision and without the log. Resolves to the parts of a TxnResponse. */
+/** Runs a read-only transaction at a single revision, bypassing the log. Resolves to the parts of a TxnResponse. */
 export async function readTxn(job: ReadJob, request: TxnRequest): Promise<Part[]> {
   const revision = await confirmedRevision(job, request)
   const parts = await branchParts(job, request, revision)
@@ -59,8 +62,8 @@ export async function readTxn(job: ReadJob, request: TxnRequest): Promise<Part[]
 }
 
 /**
- * Asks the store about every range, also those of the branch that will not be taken. That checks the permission for each, and
- * waits for the fast writes in each, so that the newest revision of the answers is current for all of them.
+ * Queries the store for every range, including those in the branch that will not be taken. This checks permissions
+ * and waits for pending fast writes in each range, so the highest revision returned is current for all of them.
  */
 async function confirmedRevision(job: ReadJob, request: TxnRequest): Promise<number> {
   const reads = withNested(request).flatMap(readsOf)
@@ -112,11 +115,11 @@ async function stepParts(job: ReadJob, op: RequestOp, revision: number): Promise
   const rest = new Writer(16)
   rest.optionalBool(3, more)
   rest.optionalUint(4, count)
-  // The gateway converts the response as it passes, and so needs the fields in order.
+  // The gateway converts the response as it streams, so the fields must be in order.
   return asField(1, [fields.finish(), ...parts, rest.finish()])
 }
 
-/** True if a condition holds for all keys of its range or, if there is none, for a key that does not exist. */
+/** True if a condition holds for every key in its range or, if the range is empty, for a nonexistent key. */
 async function holds(job: ReadJob, condition: Condition, revision: number): Promise<boolean> {
   const { from, to, subject } = condition
   const query = {

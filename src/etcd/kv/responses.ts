@@ -6,7 +6,7 @@ import { type RangeRequest, type RequestOp, type TxnRequest, writeKeyValue } fro
 import type { EtcdNode } from '../node.ts'
 import { arranged, isCounted, planOf } from './ranges.ts'
 
-/** The entries that a step of a transaction has read. */
+/** The entries read by a transaction step. */
 export interface FoundRange {
   readonly entries: readonly KeyEntry[]
   readonly more: boolean
@@ -22,14 +22,14 @@ interface Branch {
 /** The result of a transaction. */
 export interface TxnOutcome extends Branch {
   readonly revision: number
-  /** The ranges of older revisions that were read before the transaction. Default: none. */
+  /** Historical ranges that were read ahead of the transaction. Default: none. */
   readonly past?: ReadonlyMap<RangeRequest, FoundRange>
 }
 
-/** The fields of a ResponseOp. */
+/** Field numbers in a ResponseOp. */
 const RESPONSE_FIELDS = Object.freeze({ range: 1, put: 2, delete: 3, transaction: 4 })
 
-/** Encodes a TxnResponse. By hand, because every write of Kubernetes is a transaction, and the generic encoder is slow. */
+/** Encodes a TxnResponse by hand, because every Kubernetes write is a transaction and the generic encoder is slow. */
 export function txnResponse(node: EtcdNode, request: TxnRequest, outcome: TxnOutcome): Uint8Array {
   const responses = new Responses(node, outcome)
   responses.writeBranch(request, outcome)
@@ -46,7 +46,10 @@ export function stepResponse(node: EtcdNode, op: RequestOp, outcome: TxnOutcome)
 class Responses {
   readonly writer = new Writer()
   readonly #outcome: TxnOutcome
-  /** The revision that the next step reports. Those before the first write report the one before the transaction. */
+  /**
+   * The revision that the next step reports. Steps before the first write report the revision preceding the
+   * transaction.
+   */
   #current: number
 
   constructor(node: EtcdNode, outcome: TxnOutcome) {

@@ -6,25 +6,25 @@ import { isCounted, type RangeParts, type RangePlan } from './ranges.ts'
 import { transcodeRange } from './transcoding.ts'
 import type { RangeRequest } from '../messages.ts'
 
-/** The tags of a KeyValue's key and value, and of the fields to sort by, in the order of `SortTarget`. */
+/** Protobuf tags of a KeyValue's key and value, and of the sortable fields, indexed by `SortTarget`. */
 const KEY_TAG = 0x0a
 const VALUE_TAG = 0x2a
 const TARGET_TAGS: readonly number[] = [KEY_TAG, 0x20, 0x10, 0x18, VALUE_TAG]
 
-/** Up to this limit, it is cheaper to read the values of the best entries one by one than to read all values. */
+/** Up to this limit, fetching the values of the top entries individually is cheaper than reading all values. */
 const MAX_LOOKUPS = 1000
 
-/** The memory that a row takes beside its bytes: as a view of its page, and with a buffer of its own. */
+/** Memory overhead per row: as a view into its page, and with its own buffer. */
 const VIEW_BYTES = 112
 const COPY_BYTES = 384
 
 /** A merge checks whether its turn is over after this many rows. */
 const MERGE_ROWS = 4096
 
-/** Sorted rows are copied together into buffers of about this size. */
+/** Sorted rows are packed into buffers of about this size. */
 const PACK_BYTES = 64 * 1024
 
-/** An entry, encoded as a field of a RangeResponse. The value's place is relative to `start`. */
+/** An entry, encoded as a RangeResponse field. `valueAt` is relative to `start`. */
 interface Row {
   buffer: Buffer
   start: number
@@ -37,8 +37,8 @@ interface Row {
 type Compare = (a: Row, b: Row) => number
 
 /**
- * Reads a range in an order other than that of its keys. It is a stable merge sort of the pages, which yields between its steps, and
- * drops whatever falls beyond the limit.
+ * Reads a range in an order other than key order. This is a stable merge sort over the pages that yields between
+ * steps and discards rows beyond the limit.
  */
 export async function sortedRange(
   job: ReadJob,
@@ -117,7 +117,7 @@ function byValue(a: Row, b: Row): number {
   return a.buffer.compare(b.buffer, otherFrom, otherFrom + b.valueLength, from, from + a.valueLength)
 }
 
-/** Gives a row its own memory, so that it does not keep its page. */
+/** Copies a row into its own buffer, so that it does not keep its page in memory. */
 function detach(row: Row): void {
   const own = Buffer.allocUnsafeSlow(row.length)
   row.buffer.copy(own, 0, row.start, row.start + row.length)
@@ -135,7 +135,7 @@ async function merged(job: ReadJob, a: Row[], b: Row[], compare: Compare, limit:
   return rows
 }
 
-/** A reader at the first field of a row's KeyValue, which is the key. */
+/** Returns a reader positioned at the key, the first field of a row's KeyValue. */
 function fieldsOf({ buffer, start, length }: Row): Reader {
   const reader = new Reader(buffer, start + 1, start + length)
   reader.uint()
@@ -158,7 +158,7 @@ async function withValues(job: ReadJob, rows: readonly Row[], revision: number):
   return parts
 }
 
-/** The rows in parts that are copied together only when they are sent. */
+/** Groups the rows into parts, which are concatenated only when they are sent. */
 async function packed(job: ReadJob, rows: readonly Row[], dropsValues: boolean): Promise<Part[]> {
   const parts: Part[] = []
   for (let at = 0; at < rows.length;) {
@@ -182,7 +182,7 @@ function joined(rows: readonly Row[], bytes: number): Buffer {
   return all
 }
 
-/** Removes the value from a row, in place. The value follows the key, and the head can only get shorter. */
+/** Removes the value from a row, in place. The value follows the key, and the length prefix can only shrink. */
 function withoutValue(row: Row): Row {
   if (row.valueLength === 0) return row
   const { buffer, start } = row

@@ -10,11 +10,11 @@ import type { EtcdNode } from '../node.ts'
 import type { RangeRead } from './ranges.ts'
 
 /**
- * The two calls that most clients make most of the time: a get of one key and a put of a key, without any options. They need
- * neither the generic decoder and encoder nor promises. All others take the way of `slow`.
+ * Fast paths for the two most common calls: a get or a put of a single key, without options. They avoid both the
+ * generic codec and promises. All other requests go to `fallback`.
  */
 
-/** Speeds up `KV.Range` for a single key. */
+/** Fast path for `KV.Range` on a single key. */
 export function plainGets(node: EtcdNode, slow: UnaryHandler): UnaryHandler {
   return (call) => {
     const keys = plainFields(call.request, 1)
@@ -33,7 +33,7 @@ export function plainGets(node: EtcdNode, slow: UnaryHandler): UnaryHandler {
   }
 }
 
-/** Speeds up `KV.Put` of a key and its value. */
+/** Fast path for `KV.Put` with only a key and a value. */
 export function plainPuts(node: EtcdNode, slow: UnaryHandler): UnaryHandler {
   return (call) => {
     const fields = plainFields(call.request, 2)
@@ -49,7 +49,10 @@ export function plainPuts(node: EtcdNode, slow: UnaryHandler): UnaryHandler {
   }
 }
 
-/** The fields of a message that has those from 1 to `last`, each once, in order, as bytes that are not empty. Undefined for any other. */
+/**
+ * Parses a message that consists of exactly fields 1 to `last`, in order, each with non-empty bytes. Returns
+ * undefined for any other message.
+ */
 function plainFields(message: Uint8Array, last: number): Uint8Array[] | undefined {
   const fields: Uint8Array[] = []
   let at = 0
@@ -71,12 +74,12 @@ function plainFields(message: Uint8Array, last: number): Uint8Array[] | undefine
 }
 
 /**
- * Translates encoded entries of Balsa into those of etcd without decoding them. A KeyValue has the same fields in both, under other
- * numbers, and the order of fields does not matter. So it is copied, and only the tags in it change. With objects, this would
- * take most of the time of a long answer.
+ * Converts encoded Balsa entries to etcd entries without decoding them. KeyValue has the same fields in both, with
+ * different numbers, and field order does not matter. So each entry is copied, and only its tags are rewritten.
+ * Decoding into objects would dominate the time of a large response.
  */
 
-/** The tag of etcd for each of Balsa's: key, value, the revision that created it, the latest one, version and lease. */
+/** Maps Balsa's tags to etcd's: key, value, create revision, mod revision, version and lease. */
 const TAGS: readonly number[] = Object.assign(Array<number>(0x31).fill(0), {
   0x0a: 0x0a,
   0x12: 0x2a,
@@ -86,7 +89,7 @@ const TAGS: readonly number[] = Object.assign(Array<number>(0x31).fill(0), {
   0x30: 0x30,
 })
 
-/** Replaces the tags of a KeyValue, which stands alone between `start` and `end`. */
+/** Rewrites the tags of the KeyValue that spans `start` to `end`. */
 function retag(bytes: Buffer, start: number, end: number): void {
   const reader = new Reader(bytes, start, end)
   while (reader.position < end) {
@@ -97,10 +100,11 @@ function retag(bytes: Buffer, start: number, end: number): void {
 }
 
 /**
- * Translates the answer to a read of a range. Its entries become field 2 of a RangeResponse of etcd. They take less room than before,
- * so they stay in the same memory: to allocate as much again for each long answer would cost more than all the rest.
+ * Converts the result of a range read. Its entries become field 2 of an etcd RangeResponse. They shrink in the
+ * process, so they are rewritten in place: a second allocation for each large response would cost more than
+ * everything else.
  *
- * @param answer its entries are overwritten
+ * @param response its entries are overwritten
  */
 export function transcodeRange({ revision, entries, rest }: ReadAnswer): RangeRead<readonly Uint8Array[]> {
   if (!(entries instanceof EncodedEntries)) throw new TypeError('expected encoded entries in a range response')
@@ -112,7 +116,7 @@ export function transcodeRange({ revision, entries, rest }: ReadAnswer): RangeRe
     const { buffer } = reader
     let end = 0
     while (reader.tag() !== 0) {
-      // A found entry is a message with the entry as its only field.
+      // Each result is a message whose only field is the entry.
       reader.uint()
       reader.position++
       const size = reader.uint()
@@ -132,7 +136,7 @@ export function transcodeRange({ revision, entries, rest }: ReadAnswer): RangeRe
   return { revision, entries: pieces, length, lastKey: lastKey && keyOf(lastKey), more, count }
 }
 
-/** The key of an encoded KeyValue. It is the first field in both. */
+/** Returns the key of an encoded KeyValue. It is the first field in both formats. */
 function keyOf(entry: Uint8Array): Uint8Array {
   const reader = new Reader(entry)
   reader.tag()

@@ -5,25 +5,25 @@ import { errors } from '../errors.ts'
 import { leaseOfPut } from '../lease.ts'
 import { keyRangeOf, planOf, uint } from './ranges.ts'
 
-/** The numbers of `CompareResult` and `CompareTarget`. */
+/** Indexed by the `CompareResult` and `CompareTarget` enums. */
 const RESULTS: readonly Comparison[] = ['equal', 'greater', 'less', 'notEqual']
 const TARGETS: readonly ConditionSubject[] = ['version', 'createRevision', 'modRevision', 'value', 'lease']
 
-/** Checks a put by itself. Throws EtcdError. */
+/** Validates a single put. Throws EtcdError. */
 function checkPut({ key, value, lease, ignore_value, ignore_lease }: PutRequest): void {
   if (key.length === 0) throw errors.emptyKey
   if (ignore_value && value.length > 0) throw errors.valueProvided
   if (ignore_lease && lease !== '0') throw errors.leaseProvided
 }
 
-/** Translates a transaction. Throws EtcdError if it makes no sense. */
+/** Translates a transaction. Throws EtcdError if it is invalid. */
 export function transactionOf(request: TxnRequest): Transaction {
   const transaction = translated(request)
   if (transactionProblem(transaction) !== undefined) throw errors.duplicateKey
   return transaction
 }
 
-/** Throws EtcdError if a transaction is too large. To be called before anything is read for it. */
+/** Throws EtcdError if a transaction has too many operations. Call this before reading anything for it. */
 export function checkSizes({ compare, success, failure }: TxnRequest, most: number): void {
   const count = Math.max(compare.length, success.length, failure.length)
   if (count > most) throw errors.tooManyOps
@@ -77,7 +77,8 @@ export function conditionOf(compare: Compare): Condition {
   const isLease = subject === 'lease'
   if (operand >= 0n && (isLease || operand < UNREACHED))
     return { from, to, subject, comparison, with: isLease ? operand : Number(operand) }
-  // Every number of a key is above a negative one, and below one that no store reaches.
+  // The result is constant: every stored number is greater than a negative operand and less than an unreachably large
+  // one.
   const holds = comparison === 'notEqual' || comparison === (operand < 0n ? 'greater' : 'less')
   return {
     from,
