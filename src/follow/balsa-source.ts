@@ -15,13 +15,16 @@ import type { WatchEvent } from '../wire/watch.ts'
 import { inBatches } from './batches.ts'
 import type { Head, Source } from './source.ts'
 
-/** Another Balsa cluster, read like any client does. So it may run an older release, and the right to read the prefix is enough. */
+/**
+ * Another Balsa cluster, read through the ordinary client. It may therefore run an older release, and read permission
+ * on the prefix is enough.
+ */
 export class BalsaSource implements Source {
   readonly #client: BalsaClient
   readonly #range: { readonly prefix: Uint8Array }
   readonly #clock: Clock
 
-  /** Takes over the client, and closes it in the end. */
+  /** Takes ownership of the client: `close` closes it. */
   constructor(client: BalsaClient, prefix: Uint8Array, clock: Clock) {
     this.#client = client
     this.#range = { prefix }
@@ -31,7 +34,7 @@ export class BalsaSource implements Source {
   async head(): Promise<Head> {
     const scan = this.#client.keys(this.#range, { limit: 1 })
     await scan[Symbol.asyncIterator]().next()
-    // Old releases began at revision 0.
+    // Older releases started at revision 0.
     return { ...clusterOf(this.#client), revision: scan.revision ?? 1 }
   }
 
@@ -41,7 +44,8 @@ export class BalsaSource implements Source {
 
   async *changesAfter(after: number): AsyncIterable<readonly RevisionRecord[]> {
     const watch = this.#client.watch(this.#range, { fromRevision: after + 1 })
-    // Without an identity, the client would resume at any cluster of the same name, and nobody would verify that one.
+    // Without an identity, the client would resume on any cluster with the same name, and that cluster would go
+    // unverified.
     if (clusterOf(this.#client).identity === undefined) endOnDisconnect(watch)
     try {
       yield* inBatches(recordsOf(watch), after, () => (watch.isOver ? after : watch.revision), this.#clock)

@@ -2,11 +2,11 @@ import type { Clock } from '../clock.ts'
 import { EMPTY_RECORD, type RevisionRecord, revisionRecord } from '../wire/revision-record.ts'
 import { BATCH_BYTES } from './source.ts'
 
-/** Changes are gathered for this long, in milliseconds. */
+/** How long changes are collected for one batch, in milliseconds. */
 const GATHER_MS = 50
 
 /**
- * Gathers the revisions after one into the batches of `Source.changesAfter`. Reads one batch ahead at most.
+ * Groups the revisions after `after` into batches for `Source.changesAfter`. Reads at most one batch ahead.
  *
  * @param progress returns a revision up to which `records` has yielded all changes
  */
@@ -28,7 +28,7 @@ export async function* inBatches(
     }
   }
   const ended = gather().finally(() => (isOver = true))
-  // Its error is thrown below, after the changes that came before it.
+  // The error is rethrown below, once the changes that preceded it have been yielded.
   ended.catch(() => {})
   for (let last = after; !isOver || gathered.length > 0;) {
     if (bytes < BATCH_BYTES) await new Promise<void>((resolve) => clock.after(GATHER_MS, resolve))

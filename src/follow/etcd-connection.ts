@@ -22,18 +22,18 @@ import { loadEtcdProtos, type Method, methodsOf } from '../etcd/messages.ts'
 import { splitAddress } from '../rpc/dialed-connection.ts'
 import type { Access } from './source.ts'
 
-/** The time that a call may take unless it asks for more, in milliseconds. */
+/** The default timeout for a call, in milliseconds. */
 const CALL_MS = 8000
 
 const OPTIONS = Object.freeze({
   'grpc.max_receive_message_length': 64 * 1024 * 1024,
-  // A new attempt must not inherit the dead socket or the back-off of the last one.
+  // A new attempt must not inherit the previous one's dead socket or backoff.
   'grpc.use_local_subchannel_pool': 1,
   'grpc.enable_http_proxy': 0,
   'grpc.service_config_disable_resolution': 1,
 })
 
-/** A connection to one member of etcd, which logs in by itself. Calls fail with Balsa's errors. */
+/** A connection to one etcd member. It authenticates automatically, and calls fail with Balsa errors. */
 export class EtcdConnection {
   readonly #address: string
   readonly #client: Client
@@ -44,7 +44,8 @@ export class EtcdConnection {
   /** Throws InvalidArgumentError if the certificates are unusable. */
   constructor(address: string, { tls, login }: Access) {
     const { host } = splitAddress(address)
-    // grpc-js would send an IP address as the server's name, which RFC 6066 forbids. The certificate must still have it.
+    // grpc-js would send an IP address as the TLS server name, which RFC 6066 forbids. The certificate is still
+    // checked against the address.
     const naming = isIP(host) ? { 'grpc.ssl_target_name_override': 'etcd.invalid' } : {}
     const security = tls
       ? credentials.createFromSecureContext(dialTls(tls).context, {
@@ -64,13 +65,13 @@ export class EtcdConnection {
       return await this.#call(method, request, token, timeoutMs)
     } catch (error) {
       if (token === undefined || !(error instanceof UnauthenticatedError)) throw error
-      // The token has expired. Calls that find that out together share the next one.
+      // The token has expired. Concurrent calls that notice this share one new token.
       if (this.#token === login) this.#token = undefined
       return this.#call(method, request, await this.#loggedIn(), timeoutMs)
     }
   }
 
-  /** Opens a stream of `Watch.Watch`. The caller cancels it. */
+  /** Opens a `Watch.Watch` stream. The caller must cancel it. */
   async watch<Response>(): Promise<{
     send(request: object): void
     cancel(): void
@@ -80,7 +81,7 @@ export class EtcdConnection {
     const metadata = metadataOf(await this.#loggedIn())
     const stream = this.#client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, metadata)
     this.#calls.add(stream)
-    // Cancelling is an error, too, and may come when nobody reads any more.
+    // Canceling also emits an error, possibly after the reader has gone.
     stream.on('error', () => this.#calls.delete(stream))
     return {
       send: (request) => void stream.write(request),
@@ -89,7 +90,7 @@ export class EtcdConnection {
     }
   }
 
-  /** Fails all calls that are under way. */
+  /** Fails all calls in flight. */
   close(): void {
     for (const call of this.#calls) call.cancel()
     this.#client.close()
@@ -144,7 +145,7 @@ export class EtcdConnection {
     })
   }
 
-  /** etcd's errors share their codes, so their exact text is part of its API. */
+  /** Different etcd errors share a status code, so their exact text is part of etcd's API. */
   #errorOf(cause: ServiceError): Error {
     const { code, details } = cause
     const message = `${this.#address}: ${details || cause.message}`.replace(/\.? Resolution note: $/, '')
@@ -168,7 +169,7 @@ function methodOf(fullName: string): Method {
 
 function metadataOf(token: string | undefined): Metadata {
   const metadata = new Metadata()
-  // Otherwise a member that is cut off from the others keeps a watch open, and silent.
+  // Otherwise a partitioned member would keep a watch open without ever sending events.
   metadata.set('hasleader', 'true')
   if (token !== undefined) metadata.set('token', token)
   return metadata

@@ -4,7 +4,7 @@ import { EMPTY_RECORD, type RecordedChange, type RevisionRecord } from '../wire/
 import { keyString } from '../wire/transaction.ts'
 import type { KeyEntry } from '../wire/types.ts'
 
-/** A key of etcd. In the event of a deletion, its version is 0. */
+/** An etcd key-value pair. In a delete event, its version is 0. */
 export interface KeyValue {
   readonly key: Uint8Array
   readonly value: Uint8Array
@@ -14,7 +14,7 @@ export interface KeyValue {
   readonly lease: string
 }
 
-/** A message of etcd's watch. */
+/** A response on an etcd watch stream. */
 export interface WatchResponse {
   readonly header: { readonly revision: string }
   readonly created: boolean
@@ -27,9 +27,10 @@ export interface WatchResponse {
 }
 
 /**
- * Joins the events of a watch into the whole revisions after one. Always ends with an error: CompactedError if only a new copy helps.
+ * Assembles watch events into complete revisions, starting after `after`. Always ends by throwing: CompactedError if
+ * the source must be copied again.
  *
- * @param progressed called with a revision up to which all changes have been yielded
+ * @param onProgress called with a revision up to which all changes have been yielded
  */
 export async function* revisionsIn(
   responses: AsyncIterable<WatchResponse>,
@@ -60,7 +61,7 @@ export async function* revisionsIn(
   throw new UnavailableError('etcd closed the watch stream')
 }
 
-/** Translates a key of etcd. Throws InvalidArgumentError if Balsa cannot hold it. */
+/** Converts an etcd key-value pair. Throws InvalidArgumentError if Balsa cannot represent it. */
 export function keyEntryOf({
   key,
   value,
@@ -83,7 +84,7 @@ export function keyEntryOf({
   }
 }
 
-/** etcd lets some transactions change a key twice. Only their net effect is recorded. */
+/** etcd allows some transactions to change a key twice. Only the net effect is recorded. */
 function recordOf(events: readonly KeyEntry[]): RevisionRecord {
   const changes = new Map<string, RecordedChange>()
   const created = new Set<string>()

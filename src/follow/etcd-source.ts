@@ -9,15 +9,15 @@ import { EtcdConnection } from './etcd-connection.ts'
 import { keyEntryOf, type KeyValue, revisionsIn, type WatchResponse } from './etcd-events.ts'
 import type { Access, Head, Source } from './source.ts'
 
-/** etcd limits a page only by its number of keys. So that begins small, and follows the size of the last page. */
+/** etcd limits a page only by key count, so the limit starts small and adapts to the size of the previous page. */
 const PAGE = Object.freeze({ initialKeys: 32, maxKeys: 10_000, bytes: 4 * 1024 * 1024, timeoutMs: 60_000 })
-/** Each lease takes a call of its own; this many run at once. */
+/** The maximum number of concurrent lease lookups. Each lease needs its own call. */
 const LEASES_AT_ONCE = 64
-/** The interval at which a watch is asked for its progress, in milliseconds. */
+/** The interval between progress requests on a watch, in milliseconds. */
 const PROGRESS_MS = 250
 /**
- * Older releases may report progress ahead of the events, and may omit deletions from a watch that begins at the very revision
- * of the compaction.
+ * Older etcd releases may report progress ahead of the events, and may omit deletions from a watch that starts
+ * exactly at the compacted revision.
  */
 const EXACT_WATCH_SINCE = '3.5.17'
 
@@ -27,7 +27,10 @@ interface RangeResponse {
   readonly more: boolean
 }
 
-/** A cluster of etcd, read through the member that answers first. If that one fails, so does this source, and the next one chooses anew. */
+/**
+ * An etcd cluster, read through the first member to respond. If that member fails, so does this source, and the next
+ * one picks a member again.
+ */
 export class EtcdSource implements Source {
   readonly #members: readonly EtcdConnection[]
   readonly #range: EtcdRange
@@ -109,14 +112,14 @@ export class EtcdSource implements Source {
       for (const member of this.#members) if (member !== chosen) member.close()
       return chosen
     } catch (error) {
-      // A refusal says more than a member that is down.
+      // An explicit refusal is more informative than an unreachable member.
       const reasons = (error as AggregateError).errors as Error[]
       throw reasons.find((reason) => !(reason instanceof UnavailableError)) ?? reasons[0]!
     }
   }
 
   async #headOf(member: EtcdConnection): Promise<Head> {
-    // One key, because etcd counts all keys of a range, whatever the limit.
+    // Request a single key, because etcd counts every key in a range regardless of the limit.
     const { header } = await member.ask<RangeResponse>('KV.Range', { key: this.#range.key, count_only: true })
     const clusterId = Buffer.alloc(8)
     clusterId.writeBigUInt64BE(BigInt(header.cluster_id))
@@ -139,7 +142,7 @@ async function hasExactWatch(member: EtcdConnection): Promise<boolean> {
     const { version } = await member.ask<{ version: string }>('Maintenance.Status', {})
     return version.localeCompare(EXACT_WATCH_SINCE, 'en', { numeric: true }) >= 0
   } catch (error) {
-    // Some releases tell only root.
+    // Some etcd releases reveal their version only to root.
     if (error instanceof PermissionDeniedError) return false
     throw error
   }

@@ -5,12 +5,12 @@ import { InvalidArgumentError } from '../errors.ts'
 import type { Access, Source } from './source.ts'
 import { textIn } from '../text.ts'
 
-/** The beginning of etcd's endpoints; `etcds` has TLS. */
+/** The scheme of an etcd endpoint. `etcds` uses TLS. */
 const ETCD = /^etcds?:\/\//
 
 /**
- * Opens the source behind endpoints that are separated by commas. Its code is loaded only now, because most nodes never need it.
- * Rejects with InvalidArgumentError if the endpoints or this node's credentials are unusable.
+ * Opens the source at a comma-separated list of endpoints. Its code is loaded lazily, because most nodes never need
+ * it. Rejects with InvalidArgumentError if the endpoints or this node's credentials are unusable.
  */
 export async function openSource(
   source: string,

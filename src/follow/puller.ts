@@ -31,9 +31,9 @@ import {
   unverifiable,
 } from './verification.ts'
 
-/** The most keys in one part of a copy, which is applied in one turn. */
+/** The maximum number of keys in one chunk of a copy. A chunk is applied in a single event loop turn. */
 const PART_KEYS = 2000
-/** The interval at which the source is asked for its revision, and for leases that have ended, in milliseconds. */
+/** The interval for polling the source's revision and checking for ended leases, in milliseconds. */
 const ASK_MS = 1000
 
 interface PullerParts {
@@ -42,15 +42,19 @@ interface PullerParts {
   readonly source: Source
   readonly clock: Clock
   readonly logger: Logger
-  /** Called when the source answers: it was at this revision at that time. */
+  /** Called when the source responds: it was at `revision` at time `at`. */
   readonly heard: (revision: number, at: number) => void
-  /** Called when changes have arrived, or none were due. An answer alone does not end a stall: the copy may fail each time. */
+  /**
+   * Called when changes have arrived, or none were pending. A response alone does not end a stall, because the copy
+   * may keep failing.
+   */
   readonly onProgress: () => void
 }
 
 /**
- * Takes a source's changes into the log of a standby, for as long as one connection lasts. Its only position is the store's
- * revision, which moves in the same entry as the keys. So the next one, on any node, neither loses nor repeats a change.
+ * Pulls a source's changes into a standby's log for the lifetime of one connection. Its only position is the store's
+ * revision, which advances in the same entry as the keys, so the next puller, on any node, neither loses nor repeats
+ * a change.
  */
 export class Puller {
   readonly #parts: PullerParts
@@ -59,7 +63,10 @@ export class Puller {
     this.#parts = parts
   }
 
-  /** Runs until something fails or the source is closed, and rejects with the reason: DivergedError if the standby must stop. */
+  /**
+   * Runs until something fails or the source is closed, then rejects with the cause: DivergedError if the standby
+   * must stop.
+   */
   async run(following: Following): Promise<never> {
     const { logger } = this.#parts
     const head = await this.#connect(following)
@@ -68,7 +75,7 @@ export class Puller {
         await this.#replay(head)
       } catch (error) {
         if (!(error instanceof CompactedError)) throw error
-        // The source has an identity, or the connection over which it was verified still lasts.
+        // Either the source has an identity, or the connection on which it was verified is still open.
         const revision = await this.#head(head)
         logger.warn({ why: error.message }, 'copying the source again')
         await this.#copy(revision)
@@ -76,7 +83,7 @@ export class Puller {
     }
   }
 
-  /** Makes sure that the source continues this store's history, records its ids, and completes the copy. */
+  /** Verifies that the source continues this store's history, records its ids, and completes the copy. */
   async #connect(following: Following): Promise<Head> {
     const { replica, source, clusterId, clock, heard } = this.#parts
     const { machine } = replica
@@ -93,7 +100,7 @@ export class Puller {
       await assertCopyFits(source, machine, head.revision)
     }
     heard(head.revision, at)
-    // Recorded ids count as proof, so without one they wait until the copy is complete.
+    // Recorded ids count as proof, so an unverified source's ids are not recorded until the copy is complete.
     if (!isProven) await this.#copy(head.revision)
     const isCopying = isProven && following.copyingAfter !== undefined
     const after = { ...following, ...settingsFor(head, machine), mayRecopy: isCopying && following.mayRecopy }
@@ -102,7 +109,7 @@ export class Puller {
     return head
   }
 
-  /** The source's revision. Rejects if it is no longer the one that was verified. */
+  /** Returns the source's revision. Rejects if the source is no longer the one that was verified. */
   async #head(verified: Head): Promise<number> {
     const { replica, source, clock, heard } = this.#parts
     const { revision, mirroring } = replica.machine
@@ -110,7 +117,7 @@ export class Puller {
     const head = await source.head()
     checkHead(head, verified, revision)
     const { following } = mirroring
-    // The source was restored or promoted, or one of the two clusters has reached the feature level `Identity`.
+    // The source was restored or promoted, or one of the two clusters has reached feature level `Identity`.
     if (following !== undefined && differ(following, { ...following, ...settingsFor(head, replica.machine) }))
       throw new UnavailableError("the source's ids have changed, so it must be verified again")
     heard(head.revision, at)
@@ -140,7 +147,7 @@ export class Puller {
     }
   }
 
-  /** Makes the keys those of the source at a revision. Only differences are written, so a second attempt costs less. */
+  /** Copies the source's keys as of a revision. Only differences are written, so a retry is cheaper. */
   async #copy(revision: number): Promise<void> {
     const { replica, source, logger } = this.#parts
     const part = (fields: Partial<MirroringChangeOf<'copy'>>): Promise<void> =>
@@ -162,7 +169,9 @@ export class Puller {
     logger.info({ revision }, 'finished copying the source')
   }
 
-  /** Asks for leases that came without a description. A lease keeps its time to live for good, but it may have ended. */
+  /**
+   * Looks up the leases that arrived without a TTL. A lease's TTL never changes, but the lease may have ended by now.
+   */
   async #leasesOf(changes: readonly { readonly lease: bigint }[]): Promise<RecordedLease[]> {
     const { replica, source } = this.#parts
     const ids = new Set(changes.map(({ lease }) => lease))
@@ -171,7 +180,10 @@ export class Puller {
     return [...living, ...missingLeases(changes, living, replica.machine.leases)]
   }
 
-  /** The end of a lease shows in the history only as deletions, so this asks about those that have lost their keys. */
+  /**
+   * History shows the end of a lease only as deletions, so this polls the source for the leases that have no keys
+   * left.
+   */
   async #endLeases(): Promise<void> {
     const { replica, source } = this.#parts
     const { leases, mirroring, revision } = replica.machine
@@ -196,7 +208,7 @@ export class Puller {
   }
 }
 
-/** The ids of a source, as far as all nodes of the standby can store them. */
+/** A source's ids, limited to those that every node of the standby can store. */
 export function settingsFor(
   head: Head,
   { featureLevel }: StateMachine,
@@ -210,7 +222,7 @@ function differ(one: FollowSettings, other: FollowSettings): boolean {
   return !encode(one).equals(encode(other))
 }
 
-/** Yields the entries that the store lacks, and adds the keys to `stale` that only the store has. */
+/** Yields the entries that the store lacks, and appends the keys that only the store has to `stale`. */
 async function* differences(
   entries: AsyncIterable<KeyEntry>,
   machine: StateMachine,

@@ -19,11 +19,11 @@ import {
   unverifiable,
 } from './verification.ts'
 
-/** The pause after a failure, in milliseconds. */
+/** The delay before retrying after a failure, in milliseconds. */
 const RETRY_MS = 1000
-/** The most answers of the source that are kept to tell the lag. */
+/** The maximum number of source revision samples kept for computing the lag. */
 const MOST_HEADS = 4096
-/** `balsa follow` compares this many keys, to refuse a wrong address right away. The puller compares all. */
+/** `balsa follow` compares this many keys, to reject a wrong address immediately. The puller compares all of them. */
 const SAMPLE_KEYS = 1000
 
 interface StandbyParts {
@@ -34,21 +34,21 @@ interface StandbyParts {
   readonly logger: Logger
 }
 
-/** The time in which this node pulls from one source, within one term. */
+/** The state of this node while it pulls from one source during one term. */
 interface Turn {
   readonly signal: AbortSignal
   source?: Source
   error: string
-  /** The reason for a stop, until it is in the log. Below the feature level `Identity`, it is kept only here. */
+  /** The reason for stopping, until it is in the log. Below feature level `Identity`, it is kept only here. */
   stopped?: string
   sourceRevision: number
-  /** Revisions of the source that have not arrived yet, and when it was there. */
+  /** Source revisions that have not arrived yet, and when the source was at each. */
   heads: { readonly revision: number; readonly at: number }[]
   /** Everything that the source had at this time has arrived. */
   currentAt: number
 }
 
-/** Keeps a cluster following another one while this node leads it, and answers `balsa follow`. */
+/** Keeps the cluster following its source while this node is the leader, and handles `balsa follow`. */
 export class Standby {
   readonly #parts: StandbyParts
   #stop: (() => void) | undefined
@@ -70,7 +70,7 @@ export class Standby {
     this.#stop?.()
   }
 
-  /** Null unless this node leads a standby. */
+  /** Null unless this node is the leader of a standby. */
   get status(): FollowStatus | null {
     const { replica, clock } = this.#parts
     const {
@@ -94,7 +94,7 @@ export class Standby {
     }
   }
 
-  /** `Cluster.Follow`, at the leader. */
+  /** Handles `Cluster.Follow` on the leader. */
   async answer(request: FollowRequest): Promise<FollowResponse | ErrorDetail> {
     if (request.promote === (request.source !== '')) return invalid('specify either a source or promote')
     return request.promote ? this.#promote(request) : this.#follow(request)
@@ -102,10 +102,10 @@ export class Standby {
 
   async #follow({ source, prefix, recopy = false }: FollowRequest): Promise<FollowResponse | ErrorDetail> {
     const { replica, openSource, logger } = this.#parts
-    // It would stand in the log, and in every status.
+    // The credentials would end up in the log and in every status response.
     if (source.includes('@')) return invalid(`the address must not contain a user name or password: ${CREDENTIALS}`)
     const { archive, following } = replica.machine.mirroring
-    // Its base would be that of an empty cluster, from which no changes lead to the source's revisions.
+    // The archive's base would be that of an empty cluster, and no changes lead from there to the source's revisions.
     if (archive !== undefined && following === undefined)
       return invalid(
         'a standby must start following before it archives: run `balsa archive stop`, follow the source, then restart the archive',
@@ -123,12 +123,12 @@ export class Standby {
     } finally {
       await opened?.close()
     }
-    // The ids of a source that was known before change only when the puller has verified it.
+    // If a source was already set, its ids change only once the puller has verified the new one.
     const known = replica.machine.mirroring.following ?? settingsFor(head, replica.machine)
     const result = await replica.store.mirror({ ...known, type: 'follow', source, prefix, mayRecopy: recopy })
     if ('code' in result) return result
     logger.info({ source }, 'following a source; this cluster is read-only')
-    // The setting is the same, but the operator expects a new attempt.
+    // The setting is unchanged, but the operator expects a retry.
     if (following?.source === source) {
       this.stop()
       this.start()
@@ -136,7 +136,7 @@ export class Standby {
     return { revision: head.revision, lastRevision: 0 }
   }
 
-  /** A quick check of an address that an operator gave. A mistake there must not stop a standby that works. */
+  /** A quick check of an address given by an operator. A mistake in it must not stop a working standby. */
   async #checkSource(source: Source, mayRecopy: boolean): Promise<Head> {
     const { replica, clusterId } = this.#parts
     const { machine } = replica
@@ -151,7 +151,7 @@ export class Standby {
     try {
       if (!(await hasSameKeys(source, machine, head, SAMPLE_KEYS)) && !mayRecopy) throw unverifiable(revision)
     } catch (error) {
-      // A standby that is taking changes cannot be compared. The next connection will do that.
+      // A standby that is applying changes cannot be compared. The next connection does the comparison.
       if (machine.revision === revision && !machine.isBusy) throw error
     }
     return head
@@ -211,7 +211,7 @@ export class Standby {
     }
   }
 
-  /** If the entry is refused or lost, the next round tries again. */
+  /** If the entry is refused or lost, the next iteration retries. */
   async #storeStop({ source }: Following, reason: string): Promise<void> {
     const { machine, store } = this.#parts.replica
     if (machine.featureLevel >= Level.Identity) await store.mirror({ type: 'stop', source, reason })

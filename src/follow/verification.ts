@@ -8,13 +8,13 @@ import { keyAfter } from '../wire/range.ts'
 import type { ClusterIds, KeyEntry } from '../wire/types.ts'
 import type { Head, Source } from './source.ts'
 
-// A standby may hold the only copy of some changes. So it takes nothing from a source until that is proven to continue its history:
-// by its identity, or else by having the same keys at the standby's revision.
+// A standby may hold the only copy of some changes, so it takes nothing from a source until the source is proven to
+// continue its history: by its identity, or else by having the same keys at the standby's revision.
 
-/** The standby's own keys are listed this many at a time. */
+/** The page size for listing the standby's own keys. */
 const PAGE_KEYS = 2000
 
-/** The source differs from the standby, or cannot be verified. Only an operator may decide how to go on. */
+/** The source differs from the standby, or cannot be verified. Only an operator may decide how to proceed. */
 export class DivergedError extends InvalidArgumentError {
   constructor(why: string, advice = 'promote it, or start a new standby') {
     super(`the source ${why}. This cluster keeps its data: ${advice}`)
@@ -26,7 +26,10 @@ export function sourceIdsOf({ sourceId, sourceIdentity, sourceAncestors = [] }: 
   return withAncestors({ clusterId: sourceId, identity: sourceIdentity }, sourceAncestors)
 }
 
-/** Throws InvalidArgumentError if a source is the standby itself, by either API, or could not be told from it by older clients. */
+/**
+ * Throws InvalidArgumentError if a source is the standby itself, through either API, or if older clients could not
+ * tell the two apart.
+ */
 export function assertOther({ clusterId }: Head, own: Uint8Array): void {
   const isOwn =
     clusterId.length === 8
@@ -39,10 +42,10 @@ export function assertOther({ clusterId }: Head, own: Uint8Array): void {
 }
 
 /**
- * Throws DivergedError if a source is another cluster or has gone back, and UnavailableError if that is not known yet. Returns true
- * if its identity proves that it is the same.
+ * Throws DivergedError if a source is a different cluster or has been rolled back, and UnavailableError if that is
+ * not known yet. Returns true if its identity proves that it is the same cluster.
  *
- * @param revision that of the standby before the head was requested
+ * @param revision the standby's revision before the head was requested
  */
 export function checkHead(head: Head, known: ClusterIds, revision: number): boolean {
   const kinship = kinshipOf(head, known)
@@ -55,14 +58,15 @@ export function checkHead(head: Head, known: ClusterIds, revision: number): bool
 }
 
 /**
- * Compares the keys of a source with those of the standby, at the standby's revision. Resolves to false if that proves nothing,
- * because the source has compacted that revision, or an interrupted copy has left a mix of revisions. Rejects with DivergedError if
- * they differ, and with UnavailableError if the standby changes meanwhile.
+ * Compares a source's keys with the standby's, at the standby's revision. Resolves to false if the comparison is
+ * inconclusive, because the source has compacted that revision or an interrupted copy has left a mix of revisions.
+ * Rejects with DivergedError if the keys differ, and with UnavailableError if the standby changes during the
+ * comparison.
  *
- * An older etcd reports no progress, so the standby of a quiet prefix stays at a revision that is soon compacted. If the source
- * still has exactly the standby's keys at its head, that is proof, too.
+ * Older etcd releases report no progress, so a standby that follows a quiet prefix stays at a revision that is soon
+ * compacted. If the source still has exactly the standby's keys at its head, that also counts as proof.
  *
- * @param maxKeys stops after this many keys, for a quick check
+ * @param maxKeys stop after this many keys, for a quick check
  */
 export async function hasSameKeys(
   source: Source,
@@ -91,7 +95,7 @@ export async function hasSameKeys(
   return outcome === 'same' || (await compareAt(head.revision)) === 'same'
 }
 
-/** The error for a source of which `hasSameKeys` proves nothing. */
+/** The error for a source for which `hasSameKeys` is inconclusive. */
 export function unverifiable(revision: number): DivergedError {
   return new DivergedError(
     `cannot be compared with this standby at revision ${revision}, so it may have been restored or replaced`,
@@ -99,7 +103,10 @@ export function unverifiable(revision: number): DivergedError {
   )
 }
 
-/** Rejects with DivergedError if a copy at a revision would fail halfway, because the source has changes that the standby missed. */
+/**
+ * Rejects with DivergedError if a copy at `revision` would fail partway through, because the source has changes that
+ * the standby missed.
+ */
 export async function assertCopyFits(source: Source, machine: StateMachine, revision: number): Promise<void> {
   const after = machine.mirroring.following?.copyingAfter ?? machine.revision
   for await (const { own, entry } of paired(source.entries(revision), machine, machine.revision)) {
@@ -112,16 +119,16 @@ export async function assertCopyFits(source: Source, machine: StateMachine, revi
   }
 }
 
-/** A key as the standby and the source have it. At least one of them does. */
+/** A key's entries in the standby and in the source. At least one of them exists. */
 export interface Pair {
   readonly own: KeyEntry | undefined
   readonly entry: KeyEntry | undefined
 }
 
 /**
- * Joins the source's entries with the standby's, in the order of keys.
+ * Joins the source's entries with the standby's, in key order.
  *
- * @param revision if given, throws UnavailableError once the standby leaves it
+ * @param revision if given, throws UnavailableError as soon as the standby moves past it
  */
 export async function* paired(
   entries: AsyncIterable<KeyEntry>,
@@ -144,7 +151,7 @@ export async function* paired(
   assertUnchanged()
 }
 
-/** True if both exist, and come from the same change. */
+/** True if both entries exist and come from the same change. */
 export function isEqual(own: KeyEntry | undefined, entry: KeyEntry | undefined): boolean {
   if (own === undefined || entry === undefined) return false
   return own.modRevision === entry.modRevision && own.lease === entry.lease && isSame(own.value, entry.value)
