@@ -11,7 +11,7 @@ import type { Mirroring } from '../wire/mirroring.ts'
 import type { Meta } from './layout.ts'
 import { standbyRefusal } from './standby.ts'
 
-/** An operation that is done at once. */
+/** An operation that completes in a single event loop turn. */
 type QuickOperation = Parameters<Writes['apply']>[0]
 
 /** The state of the log and the cluster when an entry is applied. */
@@ -19,9 +19,9 @@ export interface Moment extends WriteContext {
   readonly clusterTimeMs: number
 }
 
-/** Applies what clients ask for: checks their rights, recognises repetitions, and changes the keys. */
+/** Applies client commands: checks permissions, detects duplicates, and changes the keys. */
 export class Commands {
-  /** That of the store. */
+  /** The store's revision. */
   revision: number
   rights: Rights
   mirroring: Mirroring
@@ -60,7 +60,7 @@ export class Commands {
     return this.#done(yield* work, command, session)
   }
 
-  /** Takes note of what a command has done. Returns the answer to it. */
+  /** Records a command's outcome, and returns its response. */
   #done(outcome: Outcome | ErrorDetail, { sequence }: Command, session: Session | undefined): ApplyResult {
     if ('code' in outcome) return outcome
     this.revision = outcome.revision
@@ -73,10 +73,12 @@ export class Commands {
     return answerResult(answer)
   }
 
-  /** The refusal of a command whose user does not have the rights for it; undefined if it is allowed. */
+  /**
+   * Returns a refusal if the command's user lacks the required permissions, or undefined if the command is allowed.
+   */
   refusalOf({ user, operation }: Command): ErrorDetail | undefined {
     if (!this.rights.enabled) return undefined
-    // Everybody may change their own password.
+    // Users may always change their own password.
     const reach = this.rights.reachOf(user, 'write')
     const needs = isOwnPassword(operation, user)
       ? NOTHING
@@ -88,7 +90,7 @@ export class Commands {
     return this.rights.refusalOf(user, needs)
   }
 
-  /** @param id for a session that is opened */
+  /** @param id the id to use if the change opens a session */
   changeSession(change: SessionChange, id: number): ApplyResult {
     const denied = this.rights.refusalOf(change.user, NOTHING)
     if (denied !== undefined) return denied
@@ -101,15 +103,17 @@ export class Commands {
   }
 
   /**
-   * Applies the fast writes that a new leader has brought back, and skips those that were applied before. Nobody knows
-   * their order, so they get one revision. A key that is there twice would need two; no honest leader does that.
+   * Applies the fast writes that a new leader has recovered, skipping those that were already applied. Their order is
+   * unknown, so they share one revision. A key that appears twice would need two, but a correct leader never proposes
+   * that.
    */
   recover(commands: readonly Command[], moment: Moment): CommandResult {
     if (this.mirroring.following !== undefined) return this.done()
     const changedKeys = new Set<string>()
     const before = this.revision
     for (const command of commands) {
-      // Its leader has checked the rights, and they have not changed since. Others may not have been checked.
+      // The leader that accepted a write checked its permissions, which have not changed since. Other writes may be
+      // unchecked.
       if (this.refusalOf(command) !== undefined) continue
       const { operation } = command
       const keys = fastKeys(operation)
@@ -133,7 +137,7 @@ export class Commands {
     return this.done()
   }
 
-  /** Ends leases whose time is over. */
+  /** Removes expired leases. */
   expire(expiry: Expiry): CommandResult | LongWork<CommandResult> {
     const outcome = this.#writes.expire(expiry, this.revision)
     return isLong(outcome) ? this.#expired(outcome) : this.#endedAt(outcome)
@@ -148,7 +152,7 @@ export class Commands {
     return this.done()
   }
 
-  /** The result of an entry that has nothing to tell. */
+  /** The result of an entry that has nothing to report. */
   done(): CommandResult {
     return { revision: this.revision, succeeded: true, current: undefined, session: 0 }
   }

@@ -36,9 +36,9 @@ interface EventLogParts {
 }
 
 /**
- * The changes of leases and users that the archive has not confirmed yet. They are replicated state, numbered without gaps, so
- * whichever node leads can archive them, and both writer and reader can tell if one is missing. Once they are in a checkpoint,
- * they take no memory.
+ * The changes to leases and users that the archive has not confirmed yet. They are replicated state and numbered
+ * without gaps, so any leader can archive them, and both writer and reader can detect a missing one. Once they are in
+ * a checkpoint, they use no memory.
  */
 export class EventLog implements LoggedEvents {
   latest: LoggedEvent | undefined
@@ -46,7 +46,7 @@ export class EventLog implements LoggedEvents {
   #rights: Rights
   #unwritten = new Map<number, Buffer>()
   #frozen = new Map<number, Buffer>()
-  /** The events in the last checkpoint that was frozen. */
+  /** The events in the last frozen checkpoint. */
   #stored: EventRange
 
   constructor(parts: EventLogParts) {
@@ -57,7 +57,7 @@ export class EventLog implements LoggedEvents {
     if (mirroring.archive !== undefined) parts.leases.touched = new Set()
   }
 
-  /** Throws DamagedDataError unless a store has exactly these events. */
+  /** Throws DamagedDataError unless the store contains exactly these events. */
   static async verify(reader: StateReader, { trimmed, count }: EventRange): Promise<void> {
     let last = trimmed
     for await (const page of reader.scan(prefixBytes(Prefix.Event))) {
@@ -92,18 +92,21 @@ export class EventLog implements LoggedEvents {
     if (this.latest !== undefined && featureLevel >= Level.Identity) this.#append(this.latest)
   }
 
-  /** Called when the feature level `Identity` comes into force. */
+  /** Called when feature level `Identity` takes effect. */
   begin(): void {
     if (this.#parts.store.mirroring.archive !== undefined) this.#set({ hasOlder: true })
   }
 
-  /** Drops the events up to one, because the archive has them, and all from before the feature level. */
+  /**
+   * Drops the events up to `sequence`, which the archive now has, along with all those from before feature level
+   * `Identity`.
+   */
   confirm(sequence: number): void {
     this.#trim(Math.min(sequence, this.#range.count))
     this.#set({ hasOlder: false })
   }
 
-  /** The changes for the next checkpoint. May be iterated once. */
+  /** The changes for the next checkpoint. May be iterated only once. */
   freeze(): Iterable<StateChange> {
     const before = this.#stored
     this.#stored = this.#range
@@ -112,7 +115,7 @@ export class EventLog implements LoggedEvents {
     return changesOf(before, this.#stored, this.#frozen)
   }
 
-  /** The frozen checkpoint is written. */
+  /** Called once the frozen checkpoint has been written. */
   thaw(): void {
     this.#frozen.clear()
   }
@@ -129,7 +132,7 @@ export class EventLog implements LoggedEvents {
     this.confirm(Infinity)
   }
 
-  /** The net effect of the last entry on leases and users; undefined if it had none. */
+  /** The net effect of the last entry on leases and users, or undefined if it had none. */
   #collect(index: number): LoggedEvent | undefined {
     const { store, leases } = this.#parts
     const touched = leases.touched!

@@ -11,12 +11,12 @@ import type { RevisionMark } from './history/revision-marks.ts'
 import { type Mirroring, mirroringState, NO_MIRRORING } from '../wire/mirroring.ts'
 
 /**
- * The first byte of each key in the state store: `c` and an id for a client's session, `e` and a number for an event that waits
- * for the archive, `l` and an id for a lease, `m` for the metadata of the whole state, `r` and a number for a row of changes. Numbers
- * have 8 bytes in big-endian order, so the store sorts them correctly.
+ * The first byte of each key in the state store: `c` plus an id for a client session, `e` plus a number for an event
+ * waiting to be archived, `l` plus an id for a lease, `m` for the metadata of the whole state, and `r` plus a number
+ * for a row of changes. Numbers are 8 bytes, big-endian, so that the store sorts them correctly.
  *
- * Rows sort last, and new rows are only appended. Otherwise LevelDB would merge the last table of rows with each new one, and
- * rewrite it every time.
+ * Rows sort last, and new rows are only ever appended. Otherwise LevelDB would merge the last table of rows with each
+ * new one, rewriting it every time.
  */
 export const Prefix = { Session: 0x63, Event: 0x65, Lease: 0x6c, Meta: 0x6d, Row: 0x72 } as const
 
@@ -44,7 +44,7 @@ export function keyNumber(storeKey: Uint8Array): number {
   return key.readUInt32BE(1) * 0x1_0000_0000 + key.readUInt32BE(5)
 }
 
-/** The same bytes as a Buffer, not copied. */
+/** Wraps the bytes in a Buffer without copying them. */
 function bufferOf(bytes: Uint8Array): Buffer {
   return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 }
@@ -52,14 +52,14 @@ function bufferOf(bytes: Uint8Array): Buffer {
 /** Every record ends with the field `fixed32 checksum = 15`: this tag and four bytes. */
 const CHECKSUM_TAG = 0x7d
 const CHECKSUM_SIZE = 4
-/** Takes the place of the checksum while it is computed. */
+/** The placeholder for the checksum while it is being computed. */
 const NO_CHECKSUM = new Uint8Array(CHECKSUM_SIZE)
 /** The size of the checksum with its tag, in bytes. */
 export const SEAL_SIZE = 1 + CHECKSUM_SIZE
 
 /**
- * Writes the checksum at the end of a record, and returns it. It is the CRC32 of the key and of the record with a checksum of 0. It
- * covers the key in order to detect records that were moved to another one.
+ * Writes the checksum at the end of a record, and returns it. It is the CRC32 of the key followed by the record with
+ * a zero checksum. Covering the key detects records that have ended up under another key.
  *
  * @param bytes the key, followed by the record with room for the checksum at its end
  */
@@ -116,7 +116,7 @@ export function damaged(storeKey: Uint8Array, what: string, cause?: unknown): Da
 export interface Meta {
   readonly applied: LogPosition
   readonly revision: number
-  /** The oldest revision that can be read. */
+  /** The oldest readable revision. */
   readonly compactedRevision: number
   readonly clusterTimeMs: number
   /** The set hashes of the current keys, the sessions and the leases. */
@@ -125,22 +125,22 @@ export interface Meta {
   readonly leasesHash: bigint
   /** The size of all changes ever written to this store, in bytes. */
   readonly historyBytes: number
-  /** The number of the last row. Later rows belong to a checkpoint that was interrupted. */
+  /** The number of the last row. Any later rows belong to an interrupted checkpoint. */
   readonly lastRow: number
-  /** The number of rows. If one is missing, the past may be wrong although the present has the right hash. */
+  /** The number of rows. If one is missing, history may be wrong even though the current keys have the right hash. */
   readonly rows: number
-  /** The oldest first; see RevisionMarks. */
+  /** Oldest first; see `RevisionMarks`. */
   readonly marks: readonly RevisionMark[]
-  /** The newest configuration that was applied. Undefined while the cluster has its initial members. */
+  /** The latest applied configuration. Undefined while the cluster has its initial members. */
   readonly configuration: PlacedConfiguration | undefined
-  /** The feature level in force. */
+  /** The active feature level. */
   readonly featureLevel: number
   readonly rights: Rights
   readonly lineage: Lineage
   readonly mirroring: Mirroring
 }
 
-/** The metadata of a store that has applied nothing. */
+/** The metadata of a store that has not applied any entries. */
 export const EMPTY: Meta = Object.freeze({
   applied: LOG_START,
   // As in etcd, so that the first write is at revision 2.
@@ -161,7 +161,7 @@ export const EMPTY: Meta = Object.freeze({
   mirroring: NO_MIRRORING,
 })
 
-/** The version of all these formats. */
+/** The format version, which covers all record types. */
 const FORMAT = 5
 
 /** The last version that stored the current keys and their history separately; see `src/storage/migration`. */
@@ -202,8 +202,8 @@ export function encodeMeta(meta: Meta): Uint8Array {
 }
 
 /**
- * Decodes the metadata. Throws DamagedDataError if it is damaged, and WrongDirectoryError if it has another format version, or a feature
- * level that this version of Balsa does not know.
+ * Decodes the metadata. Throws DamagedDataError if it is damaged, and WrongDirectoryError if it has a different
+ * format version or a feature level that this version of Balsa does not support.
  *
  * @param format the expected format version
  */
@@ -219,7 +219,7 @@ export function formatOf(record: Uint8Array): number {
   return readRecord(META_KEY, record, (reader) => (reader.tag() === 0x08 ? reader.uint() : 0))
 }
 
-/** Throws another error than for damage, or `balsa recover` would set a healthy state aside. */
+/** Deliberately not a DamagedDataError, which would make `balsa recover` set a healthy state aside. */
 function assertFormat(found: number, wanted: number): void {
   if (found !== wanted) throw new WrongDirectoryError(otherFormat(found))
 }
@@ -233,7 +233,7 @@ function readMeta(reader: Reader, format: number): Meta & { readonly format: num
     clusterTimeMs: 0,
     keysHash: 0n,
     sessionsHash: 0n,
-    // Older stores have no leases, and do not say so.
+    // Older stores have no leases, and omit this field.
     leasesHash: 0n,
     historyBytes: 0,
     lastRow: 0,
@@ -248,7 +248,7 @@ function readMeta(reader: Reader, format: number): Meta & { readonly format: num
   let configurationIndex = 0
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
     if (tag === 0x08) {
-      // At once, because the other fields may have another meaning in that version.
+      // Check immediately, because the other fields may mean something else in another version.
       assertFormat((meta.format = reader.uint()), format)
     } else if (tag === 0x10) meta.applied.index = reader.uint()
     else if (tag === 0x18) meta.applied.term = reader.uint()

@@ -8,32 +8,35 @@ import { type ErrorDetail, invalid, refusal, refusalFor } from '../wire/error-de
 import { bytesFieldSize, type Reader, Writer } from '../wire/protobuf.ts'
 import type { RecordedLease } from '../wire/revision-record.ts'
 
-/** A key counts this many bytes beside its own, so that the limit of a lease bounds the number of its keys too. */
+/**
+ * Each key counts for this many bytes on top of its length, so that a lease's size limit also bounds its number of
+ * keys.
+ */
 const KEY_BYTES = 800
 
-/** About how many bytes a lease takes in a checkpoint. */
+/** The approximate size of a lease in a checkpoint, in bytes. */
 const LEASE_BYTES = 32
 
-/** An odd number near 2⁶² divided by the golden ratio. */
+/** An odd number close to 2⁶² divided by the golden ratio. */
 const SPREAD = 0x278dde6e5fd29f05n
 
-/** A key that is about to be put, and the lease that it asks for. */
+/** A key that is about to be put, and the lease that the put requests. */
 export interface LeasePut {
   readonly key: Uint8Array
   readonly lease?: bigint | undefined
-  /** It gets a lease of its own. */
+  /** If set, the key gets a lease of its own. */
   readonly ttlMs?: number | undefined
 }
 
-/** What the store has of a lease. */
+/** The stored fields of a lease. */
 type StoredLease = Pick<Lease, 'id' | 'ttlMs' | 'grantedBy' | 'isOwn' | 'renewedAtMs'>
 
 /**
- * All leases, and which key has which. When a lease ends is for the leader to say: here it lives until an entry of the log
- * ends it.
+ * All leases, and the keys attached to them. The leader decides when a lease expires: here, it lives until a log
+ * entry removes it.
  */
 export class Leases {
-  /** While it is set, collects the ids of leases that are granted or end, except those that go with their key. */
+  /** While set, collects the ids of leases that are granted or removed, except for `isOwn` leases. */
   touched: Set<bigint> | undefined
   /** See `leaseSalt`. */
   salt: bigint | undefined
@@ -43,18 +46,20 @@ export class Leases {
   readonly #leases = new Map<bigint, Lease>()
   readonly #ids = new SortedIds()
   readonly #keyless = new Set<Lease>()
-  /** By cell. */
+  /** Keyed by cell. */
   readonly #keys = new Map<number, LeasedKey>()
-  /** Those that were changed since the last checkpoint was frozen. They are copies, because a checkpoint is encoded later. */
+  /**
+   * The leases changed since the last checkpoint was frozen. They are copies, because a checkpoint is encoded later.
+   */
   #dirty = new Map<bigint, StoredLease | undefined>()
-  /** Leases that were granted with a key, and have lost it. */
+  /** Leases that were granted with a key and have since lost it. */
   #emptied: Lease[] = []
 
   constructor(limits: KvLimits) {
     this.#limits = limits
   }
 
-  /** Reads all leases of the store, without their keys. Throws DamagedDataError if one is not what was written. */
+  /** Reads all leases from the store, without their keys. Throws DamagedDataError if one is damaged. */
   static async restore(reader: StateReader, limits: KvLimits): Promise<Leases> {
     const leases = new Leases(limits)
     for await (const page of reader.scan(prefixBytes(Prefix.Lease))) {
@@ -72,12 +77,12 @@ export class Leases {
     return this.#keys.size
   }
 
-  /** The set hash over all leases. */
+  /** The set hash of all leases. */
   get hash(): bigint {
     return this.#hash.value
   }
 
-  /** About how many bytes the next checkpoint will write of them. */
+  /** The approximate size of the leases in the next checkpoint, in bytes. */
   get dirtyBytes(): number {
     return this.#dirty.size * LEASE_BYTES
   }
@@ -102,14 +107,14 @@ export class Leases {
     return ttlMs >= this.#limits.longLeaseMs
   }
 
-  // ---- granted and gone ----
+  // ---- granting and removing ----
 
   /**
-   * Grants a lease, or says why not. Check the room for it first.
+   * Grants a lease, or returns a refusal. Check that there is room for it first.
    *
-   * @param id 0n: one that is derived from the entry's index
-   * @param index that of the entry
-   * @param isOwn it is for one key, and goes with it
+   * @param id 0n to derive an id from the entry's index
+   * @param index the entry's index
+   * @param isOwn true if the lease is for a single key, and is removed along with it
    */
   grant(id: bigint, ttlMs: number, index: number, isOwn = false): Lease | ErrorDetail {
     if (this.#leases.has(id)) return refusalFor('LEASE_EXISTS', `lease ${id} exists already`)
@@ -118,31 +123,32 @@ export class Leases {
   }
 
   /**
-   * Grants a lease for one key of a transaction. Ask `roomRefusal` first.
+   * Grants a lease for one key in a transaction. Call `capacityRefusal` first.
    *
-   * @param ordinal the number of leases that the entry has granted before. It goes into the high bits of the id: consecutive ids
-   * would be those of the next entries, and each later grant would have to search past all of them. A transaction has at most
-   * 10,000 steps, nested ones included, so the id stays below 2⁶², and below those of tokens.
+   * @param ordinal the number of leases that the entry has already granted. It goes into the high bits of the id:
+   *   consecutive ids would collide with those of the next entries, and every later grant would have to search past
+   *   all of them. A transaction has at most 10,000 steps, including nested ones, so the id stays below 2⁶², and
+   *   therefore below the ids of tokens.
    */
   grantInTransaction(ttlMs: number, index: number, ordinal: number): Lease {
     return this.#grantFrom(this.#idOf((BigInt(ordinal) << 48n) + BigInt(index)), ttlMs, index, true)
   }
 
   /**
-   * Spreads serial numbers over 62 bits, one to one, and differently in each cluster. So an id that was misread, or that comes from
-   * another cluster, names no lease here.
+   * Maps serial numbers one-to-one onto 62 bits, differently in each cluster, so that a mistyped id, or one from
+   * another cluster, does not match a lease here.
    */
   #idOf(serial: bigint): bigint {
     return this.salt === undefined ? serial : BigInt.asUintN(62, (serial + this.salt) * SPREAD) || 1n
   }
 
-  /** The refusal of an explicit grant; undefined if there is room for it. */
+  /** Returns a refusal if there is no room for an explicit grant, or undefined if there is. */
   grantRefusal(featureLevel: number): ErrorDetail | undefined {
     const { maxLeases, reservedLeases } = this.#limits
     return this.#refusalOfMore(1, maxLeases + (featureLevel >= Level.Identity ? reservedLeases : 0))
   }
 
-  /** The refusal of the leases that puts with a TTL need; undefined if there is room for them. */
+  /** Returns a refusal if there is no room for the leases that puts with a TTL need, or undefined if there is. */
   roomRefusal(
     puts: readonly LeasePut[],
     find: (key: Uint8Array) => number,
@@ -167,7 +173,7 @@ export class Leases {
     return refusal('RESOURCE_EXHAUSTED', `too many leases: ${this.size} exist, and ${most} more can be granted`)
   }
 
-  /** Grants a lease with the first free id from `id` on. */
+  /** Grants a lease with the first free id at or above `id`. */
   #grantFrom(id: bigint, ttlMs: number, index: number, isOwn: boolean): Lease {
     let free = id
     while (this.#leases.has(free)) free++
@@ -181,7 +187,7 @@ export class Leases {
     this.#dirty.set(id, { id, ttlMs, grantedBy, isOwn, renewedAtMs })
   }
 
-  /** Sets the cluster time from which the TTL of a lease counts; 0 clears it. */
+  /** Sets the cluster time from which a lease's TTL counts. 0 clears it. */
   stamp(lease: Lease, renewedAtMs: number): void {
     if (lease.renewedAtMs === renewedAtMs) return
     lease.subtractFrom(this.#hash)
@@ -190,7 +196,7 @@ export class Leases {
     this.#changed(lease)
   }
 
-  /** Takes over a lease of another cluster. If its id was granted again there, the keys stay with it. */
+  /** Takes over a lease from another cluster. If its id was granted again there, the keys stay attached. */
   adopt({ id, ttlMs, isOwn }: RecordedLease, index: number): void {
     const old = this.#leases.get(id)
     // It may have been renewed there.
@@ -214,8 +220,8 @@ export class Leases {
   }
 
   /**
-   * An entry is applied: removes leases that were granted with a key and have none any more, `most` at a time. Returns whether there
-   * may be more.
+   * Called at the end of an entry. Removes up to `limit` leases that were granted with a key and have none left.
+   * Returns whether there may be more.
    */
   settle(most = Infinity): boolean {
     if (this.#emptied.length === 0) return false
@@ -224,7 +230,7 @@ export class Leases {
     return this.#emptied.length > 0
   }
 
-  /** Removes a lease, whose keys must be gone, unless it is gone already. */
+  /** Removes a lease, unless it has already been removed. It must have no keys left. */
   remove(lease: Lease): void {
     if (this.#leases.get(lease.id) !== lease) return
     this.#leases.delete(lease.id)
@@ -237,8 +243,9 @@ export class Leases {
   }
 
   /**
-   * The leases that an entry may end, of those that it names. Passes over those that are gone, and those that were granted
-   * after `index`: the leader did not mean them. If the keys are too many for one entry, the last ones are left for another.
+   * Selects the leases that an entry may expire, among those it lists. Skips leases that no longer exist, and those
+   * granted after `index`, which the leader cannot have meant. If there are too many keys for one entry, the
+   * remaining leases are left for a later one.
    */
   toEnd(ids: readonly bigint[], index: number): readonly Lease[] {
     const ending: Lease[] = []
@@ -256,9 +263,9 @@ export class Leases {
   // ---- keys ----
 
   /**
-   * The reason why keys cannot be put with the leases that they ask for; undefined if they can.
+   * Returns a refusal if the keys cannot be put with the requested leases, or undefined if they can.
    *
-   * @param mayBeLarge false below the feature level `EtcdRules`
+   * @param allowLarge false below feature level `EtcdRules`
    */
   refusalOf(
     puts: Iterable<LeasePut>,
@@ -279,13 +286,13 @@ export class Leases {
     return undefined
   }
 
-  /** The lease of a key; 0n if it has none. */
+  /** A key's lease, or 0n if it has none. */
   of(cell: number): bigint {
-    // Most stores have no leases, and a range asks for each of its keys.
+    // Most stores have no leases, and a range read calls this for every key.
     return this.#keys.size === 0 ? 0n : (this.#keys.get(cell)?.lease.id ?? 0n)
   }
 
-  /** Attaches a key that has no lease. Returns false if there is no such lease. */
+  /** Attaches a key that has no lease yet. Returns false if the lease does not exist. */
   attach(cell: number, keyLength: number, id: bigint): boolean {
     const lease = this.#leases.get(id)
     if (lease === undefined) return false
@@ -298,7 +305,7 @@ export class Leases {
     return true
   }
 
-  /** Detaches a key from its lease. Returns the lease; 0n if it had none. */
+  /** Detaches a key from its lease. Returns the lease's id, or 0n if the key had none. */
   detach(cell: number, keyLength: number): bigint {
     const key = this.#keys.get(cell)
     if (key === undefined) return 0n
@@ -313,14 +320,17 @@ export class Leases {
     return lease.id
   }
 
-  /** The cells of a lease's keys, in no order. */
+  /** The cells of a lease's keys, in no particular order. */
   cells({ newest }: Lease): number[] {
     const cells: number[] = []
     for (let key = newest; key !== undefined; key = key.older) cells.push(key.cell)
     return cells
   }
 
-  /** The leases that were granted or stamped since the last call, and the store keys of those that have gone. May be iterated once. */
+  /**
+   * The leases granted or stamped since the last call, and the store keys of those that were removed. May be iterated
+   * only once.
+   */
   freeze(): Iterable<StateChange> {
     const frozen = this.#dirty
     this.#dirty = new Map()
@@ -337,7 +347,7 @@ function unknownLease(id: bigint): ErrorDetail {
   return refusalFor('LEASE_NOT_FOUND', message)
 }
 
-/** A key in the list of its lease. */
+/** A node in a lease's linked list of keys. */
 export interface LeasedKey {
   readonly cell: number
   lease: Lease
@@ -345,17 +355,17 @@ export interface LeasedKey {
   newer: LeasedKey | undefined
 }
 
-/** A lease: its keys are deleted when it ends. */
+/** A lease. Its keys are deleted when it expires or is revoked. */
 export class Lease implements HeldLease {
   readonly id: bigint
   readonly ttlMs: number
-  /** The index of the entry that granted it. It tells the lease from an earlier one with the same id. */
+  /** The index of the entry that granted it, which distinguishes it from an earlier lease with the same id. */
   readonly grantedBy: number
-  /** It was granted with a key, and goes when it has no key any more. */
+  /** True if it was granted with a key, and is removed once it has no keys left. */
   readonly isOwn: boolean
-  /** The size of its keys, as the limit counts them. */
+  /** The size of its keys, as counted against the limit. */
   size = 0
-  /** The key that was attached last. */
+  /** The most recently attached key. */
   newest: LeasedKey | undefined = undefined
   renewedAtMs = 0
   endsAt = 0
@@ -368,28 +378,28 @@ export class Lease implements HeldLease {
     this.isOwn = isOwn
   }
 
-  /** Adds the lease to a hash. Its keys are in the hash of the keys. */
+  /** Adds the lease to a hash. Its keys are covered by the hash of the keys. */
   addTo(hash: SetHash): void {
     hash.add(ElementKind.Lease, 0, leaseNumber(this.id), this.ttlMs, this.grantedBy, this.#ownAndStamp)
   }
 
-  /** Takes the lease out of a hash. */
+  /** Subtracts the lease from a hash. */
   subtractFrom(hash: SetHash): void {
     hash.subtract(ElementKind.Lease, 0, leaseNumber(this.id), this.ttlMs, this.grantedBy, this.#ownAndStamp)
   }
 
-  /** An element of a hash has only four numbers. */
+  /** Packs two fields into one, because a hash element has only four numbers. */
   get #ownAndStamp(): number {
     return Number(this.isOwn) + 2 * this.renewedAtMs
   }
 }
 
-/** A number that stands for the id of a lease in hashes, which take 53 bits. 0 for no lease. */
+/** Folds a lease id into the 53 bits that hashes accept. 0 means no lease. */
 export function leaseNumber(id: bigint): number {
   return id === 0n ? 0 : Number(BigInt.asUintN(53, id ^ (id >> 53n)))
 }
 
-/** The key of a lease in the store. */
+/** A lease's key in the store. */
 export function leaseKey(id: bigint): Buffer {
   const key = Buffer.allocUnsafe(9)
   key[0] = Prefix.Lease
@@ -398,7 +408,7 @@ export function leaseKey(id: bigint): Buffer {
 }
 
 /**
- * Encodes a lease for the store. The rows say which keys it has.
+ * Encodes a lease for the store. Its keys are recorded in the rows.
  *
  *     message Lease {
  *       uint64 ttl_ms = 1; uint64 granted_by = 2; bool is_own = 3; uint64 renewed_at_ms = 4;
@@ -415,7 +425,7 @@ export function encodeLease({ id, ttlMs, grantedBy, isOwn, renewedAtMs }: Stored
   return [storeKey, sealedRecord(storeKey, writer.finish())]
 }
 
-/** Decodes a lease. Throws DamagedDataError if it is not what was written under this key. */
+/** Decodes a lease. Throws DamagedDataError if the record is damaged or belongs under another key. */
 export function decodeLease(storeKey: Uint8Array, record: Uint8Array): Lease {
   return readRecord(storeKey, record, (reader) => readLeaseRecord(storeKey, reader))
 }

@@ -1,56 +1,66 @@
 import { LONG_LEASE_MS } from '../wire/leases.ts'
 
 /**
- * Limits that decide how a log entry is applied. They are constants, not settings: a node with another limit would refuse what the
- * others apply, and its state would differ from theirs for good. Changing one takes a new feature level.
+ * Limits that affect how a log entry is applied. They are constants, not settings: a node with a different limit
+ * would refuse what the others apply, and its state would diverge permanently. Changing one requires a new feature
+ * level.
  */
 export interface KvLimits {
-  /** The largest number of sessions. Opening one more evicts the session that was idle for longest. */
+  /** The maximum number of sessions. Opening another evicts the one that has been idle the longest. */
   readonly maxSessions: number
-  /** The most unacknowledged answers of a session, and so the most writes that it can have in flight. */
+  /** The maximum number of unacknowledged responses per session, and therefore of its writes in flight. */
   readonly maxResponsesPerSession: number
-  /** The same in bytes. Answers are large if they return entries, as failed comparisons do. */
+  /** The same limit in bytes. Responses are large if they include entries, as those of failed comparisons do. */
   readonly maxResponseBytesPerSession: number
-  /** The same for all sessions together. Idle ones are evicted first; then writes are refused with RESOURCE_EXHAUSTED. */
+  /**
+   * The same limit across all sessions. Idle sessions are evicted first; after that, writes fail with
+   * RESOURCE_EXHAUSTED.
+   */
   readonly maxResponseBytes: number
   /**
-   * A session expires after this much cluster time without a command, in milliseconds, unless it asks for another time. Both ends are
-   * time stamps of the log, so it ends a little late, but never early.
+   * A session expires after this much cluster time without a command, in milliseconds, unless it requests a different
+   * TTL. Both ends of the interval are log timestamps, so a session may expire slightly late, but never early.
    */
   readonly defaultSessionTtlMs: number
-  /** The shortest time that a session can ask for. After it, an idle one may be evicted to make room for answers. */
+  /**
+   * The minimum TTL that a session can request. A session idle for this long may be evicted to make room for
+   * responses.
+   */
   readonly minSessionTtlMs: number
-  /** The longest time that a session can ask for. */
+  /** The maximum TTL that a session can request. */
   readonly maxSessionTtlMs: number
-  /** The largest number of leases, apart from the reserve. One more is refused with RESOURCE_EXHAUSTED. */
+  /** The maximum number of leases, not counting the reserve. Further grants fail with RESOURCE_EXHAUSTED. */
   readonly maxLeases: number
   /**
-   * From the feature level `Identity` on, this many more can be granted explicitly. So a cache that fills the table with expiring
-   * keys does not stop locks, elections and logins.
+   * From feature level `Identity` on, this many more leases can be granted explicitly, so that a cache that fills the
+   * table with expiring keys does not block locks, elections and logins.
    */
   readonly reservedLeases: number
-  /** From that level on, a lease with at least this TTL, in milliseconds, keeps its remaining time when the leader changes. */
+  /**
+   * From that level on, a lease with at least this TTL, in milliseconds, keeps its remaining time across a leader
+   * change.
+   */
   readonly longLeaseMs: number
   /**
-   * A single entry ends leases whose keys have no more than this in bytes, plus 800 for each, or one larger lease. Below the feature
-   * level `EtcdRules`, no lease is larger: some 20,000 keys.
+   * One entry expires either leases whose keys total at most this many bytes, counting 800 extra per key, or a single
+   * larger lease. Below feature level `EtcdRules`, this is also the maximum size of a lease: about 20,000 keys.
    */
   readonly maxLeaseBytes: number
   /**
-   * The largest size of a lease, counted in the same way: about 300,000 keys. Before somebody ends it, the right to delete its keys
-   * is checked for all of them at once. A leader that is busy for too long is replaced.
+   * The maximum size of a lease, counted the same way: about 300,000 keys. Revoking a lease checks the permission to
+   * delete all its keys in one event loop turn, and a leader that is busy for too long gets replaced.
    */
   readonly maxLargeLeaseBytes: number
-  /** The maximum number of changes of leases and users that wait for the archive. Beyond it, the archive gets a gap. */
+  /** The maximum number of lease and user changes waiting to be archived. Beyond that, the archive gets a gap. */
   readonly maxUnarchivedEvents: number
-  /** The same in bytes. */
+  /** The same limit in bytes. */
   readonly maxUnarchivedBytes: number
 }
 
 const MiB = 1024 * 1024
 const MINUTE = 60_000
 
-/** The limits in force. */
+/** The limits in effect. */
 export const KV_LIMITS: KvLimits = Object.freeze({
   maxSessions: 10_000,
   maxResponsesPerSession: 4_096,
@@ -68,17 +78,17 @@ export const KV_LIMITS: KvLimits = Object.freeze({
   maxUnarchivedBytes: 128 * MiB,
 })
 
-/** Values that may differ between nodes. They change speed and memory use, never the effect of an entry. */
+/** Values that may differ between nodes. They affect speed and memory use, but never the result of an entry. */
 export interface KvTuning {
   /** The size of the cache for recently used values, in bytes. */
   readonly cacheBytes: number
   /** A row is full once it has this many bytes. */
   readonly rowBytes: number
-  /** It is also full with this many changes; 16 at most. */
+  /** A row is also full once it has this many changes. At most 16. */
   readonly rowChanges: number
-  /** Deletions of forgotten keys are kept, up to this many, and up to the number of keys; see `Cleaning`. */
+  /** The number of tombstones to keep, or one per key if that is more; see `Cleaner`. */
   readonly maxTombstones: number
-  /** A transaction deletes this many keys before other work gets a turn. */
+  /** The number of keys that a transaction deletes before other work can run. */
   readonly deletionsPerTurn: number
 }
 
@@ -87,6 +97,6 @@ export const KV_TUNING: KvTuning = Object.freeze({
   rowBytes: 8 * 1024,
   rowChanges: 8,
   maxTombstones: 10_000,
-  // That takes two or three milliseconds.
+  // This takes two or three milliseconds.
   deletionsPerTurn: 1000,
 })

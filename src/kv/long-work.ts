@@ -1,16 +1,16 @@
 /**
- * Work that takes several turns of the event loop. Each `next` does a part, and the last one returns the result. No other entry may
- * be applied meanwhile.
+ * Work that spans several event loop turns. Each `next` call does one step, and the last one returns the result. No
+ * other entry may be applied in the meantime.
  */
 export type LongWork<Result> = Generator<undefined, Result, undefined>
 
-/** Does the next part. Returns the result if that was the last one. */
+/** Runs the next step. Returns the result if that was the last one, and otherwise the remaining work. */
 export function doPart<Result>(work: LongWork<Result>): Result | LongWork<Result> {
   const { done, value } = work.next()
   return done ? value : work
 }
 
-/** True if it is not the result yet. */
+/** True if this is unfinished work rather than a result. */
 export function isLong<Result extends object>(found: Result | LongWork<Result>): found is LongWork<Result> {
   return 'next' in found
 }

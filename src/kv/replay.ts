@@ -19,16 +19,22 @@ import {
   sourcesOf,
 } from './succession.ts'
 
-/** The time to live of a lease that had ended before its time to live could be learned. Too long does less harm than too short. */
+/** The TTL for a lease that ended before its TTL could be looked up. Too long does less harm than too short. */
 export const UNKNOWN_TTL_MS = 24 * 3_600_000
 
-/** The time to live of a lease that an entry does not describe. Only older releases propose such entries: see `missingLeases`. */
+/**
+ * The TTL for a lease that an entry uses without describing it. Only older releases propose such entries; see
+ * `missingLeases`.
+ */
 const UNDESCRIBED_TTL_MS = 1000
 
-/** Replayed leases name no entry as their grant. Else a restored state would depend on how its records fell into entries. */
+/**
+ * Replayed leases do not record a granting entry. Otherwise, a restored state would depend on how its records were
+ * split into entries.
+ */
 const NO_INDEX = 0
 
-/** The longest key that a node can be set to accept. */
+/** The maximum key length that a node can be configured to accept. */
 const LONGEST_KEY = 1024 * 1024
 
 interface ReplayParts {
@@ -41,9 +47,9 @@ interface ReplayParts {
 }
 
 /**
- * Applies entries of kind MIRRORING: effects that were decided elsewhere, with the revisions that they got there. They come from
- * another cluster or from files, so each entry is checked in full before it changes anything. A store that broke the rules of its
- * history could not be loaded again.
+ * Applies MIRRORING entries: changes that were decided elsewhere, with their original revisions. They come from
+ * another cluster or from files, so each entry is fully validated before it changes anything. A store whose history
+ * broke the invariants could not be loaded again.
  */
 export class Replay {
   readonly #parts: ReplayParts
@@ -52,7 +58,7 @@ export class Replay {
     this.#parts = parts
   }
 
-  /** Applies the change of the entry at `index`. Returns its refusal, if it is refused. */
+  /** Applies the change in the entry at `index`. Returns a refusal if it cannot be applied. */
   *apply(change: MirroringChange, index: number): LongWork<ErrorDetail | undefined> {
     switch (change.type) {
       case 'setArchive':
@@ -94,7 +100,7 @@ export class Replay {
         const lease = leases.find(id)
         if (lease?.size === 0) leases.remove(lease)
       }
-      // A base may have newer rights than the records of its revision.
+      // A base may have newer users and roles than the records at its revision.
       const recorded = record.rights && Rights.decode(record.rights)
       if (recorded && recorded.table.changes >= rights.table.changes) rights = recorded
     }
@@ -104,7 +110,7 @@ export class Replay {
     return undefined
   }
 
-  /** The records that the store lacks, or the reason why they do not continue its history. */
+  /** Returns the records that the store lacks, or a refusal if they do not continue its history. */
   *#checked(records: readonly RevisionRecord[]): LongWork<RevisionRecord[] | ErrorDetail> {
     const { store, keys, changesInTurn } = this.#parts
     const { following } = store.mirroring
@@ -175,7 +181,7 @@ export class Replay {
   #identify({ identity, clockRevision }: MirroringChangeOf<'identify'>): undefined {
     const { store, keys, leases } = this.#parts
     if (keys.lineage.identity !== undefined) return
-    // An archive can follow no other gap than that of a promotion.
+    // The only revision gap that an archive can cross is that of a promotion.
     const mayMove = store.mirroring.archive === undefined
     const next = identified(keys.lineage, store.revision, identity, mayMove ? clockRevision : undefined)
     keys.lineage = next.lineage
@@ -184,8 +190,9 @@ export class Replay {
   }
 
   /**
-   * Copied keys keep their old revisions, so they go below the compaction, where order does not matter. There, the change of a key
-   * with the highest revision counts. So each must be newer than any that is stored of its key, forgotten deletions included.
+   * Copied keys keep their old revisions, so they go below the compaction, where order does not matter and a key's
+   * change with the highest revision wins. Each must therefore be newer than every stored change of its key,
+   * including tombstones.
    */
   #copy(copy: MirroringChangeOf<'copy'>, index: number): ErrorDetail | undefined {
     const { store, keys, leases, compaction } = this.#parts
@@ -232,7 +239,8 @@ export class Replay {
     const lastRevision = store.revision
     const firstRevision = revisionAfter(lastRevision, wanted)
     if (firstRevision > MAX_FIRST_REVISION) return invalid(`no revisions are left after ${lastRevision}`)
-    // The identity stays: no other cluster has had it, a standby is promoted only once, and its own clients go on unchanged.
+    // The identity is kept: no other cluster has had it, a standby is promoted only once, and its own clients
+    // continue unaffected.
     const ancestors = continued(keys.lineage, sourcesOf(following), { lastRevision, firstRevision })
     keys.lineage = new Lineage(ancestors, keys.lineage.identity)
     store.revision = firstRevision
@@ -259,7 +267,10 @@ export class Replay {
   }
 }
 
-/** Stand-ins for the leases that some changes use, and that are neither described with them nor known to the store. */
+/**
+ * Placeholders for the leases that the changes use, but that are neither described along with them nor known to the
+ * store.
+ */
 export function missingLeases(
   changes: readonly { readonly lease: bigint }[],
   described: readonly RecordedLease[],

@@ -16,22 +16,25 @@ import type { Step, Transaction, Operation } from '../wire/types.ts'
 import { type ErrorDetail, invalid, refusal, refusalFor } from '../wire/error-detail.ts'
 import type { ErrorReason } from '../errors.ts'
 
-/** The user, and the role, that may do everything. */
+/** The name of the user, and of the role, with all permissions. */
 export const ROOT = 'root'
 
-/** The name of whoever gives a wrong name or password. Nobody can have it. */
+/** The placeholder name for a caller with a wrong user name or password. No real user can have it. */
 export const WRONG = ''
 
-/** The name of whoever gives a wrong token. Nobody can have it, nor the next ones. */
+/** The placeholder name for a caller with an invalid token. No real user can have it, or the ones below. */
 export const WRONG_TOKEN = ' wrong token'
 
-/** The name of whoever gives a token that was valid once. */
+/** The placeholder name for a caller with an expired token. */
 export const EXPIRED = ' expired'
 
-/** The name of whoever cannot be known now, because too many passwords are being checked. */
+/**
+ * The placeholder name for a caller who cannot be authenticated right now, because too many password checks are in
+ * progress.
+ */
 export const TOO_MANY = ' '
 
-/** The rights of one user. */
+/** One user's effective permissions. */
 interface Allowance {
   readonly isRoot: boolean
   readonly read: Reach
@@ -41,30 +44,36 @@ interface Allowance {
 const NOBODY_ASKED: RightsTable = Object.freeze({ enabled: false, users: [], roles: [], changes: 0 })
 
 /**
- * The users and roles of a cluster, a value: a change makes another one. The model is etcd's: users have roles, and roles
- * grant reading, writing or both on ranges of keys.
+ * A cluster's users and roles. Immutable: a change creates a new instance. The model is etcd's: users have roles, and
+ * roles grant read access, write access or both to key ranges.
  */
 export class Rights {
-  /** The rights of a new cluster: nobody is asked who they are. */
+  /** The state of a new cluster: access control is off. */
   static readonly NONE = new Rights(NOBODY_ASKED)
 
   readonly table: RightsTable
   /** The length of `encoded`. */
   readonly size: number
-  /** False only for a table as it was imported from etcd, which orders names by their bytes. */
+  /** False only for a table freshly imported from etcd, which sorts names by their bytes. */
   readonly isSorted: boolean
   #encoded: Uint8Array | undefined
   #checksum: number | undefined
   readonly #allowances = new Map<string, Allowance | undefined>()
 
-  /** @param previous the rights of which this table is a change. Then only the difference is encoded */
+  /**
+   * @param previous the state that this table was derived from. If given, only the difference is encoded to compute
+   *   the size
+   */
   constructor(table: RightsTable, previous?: Rights) {
     this.table = table
     this.size = previous ? previous.size + growth(previous.table, table) : this.encoded.length
     this.isSorted = previous?.isSorted === true || (isSorted(table.users) && isSorted(table.roles))
   }
 
-  /** As stored; empty if there is nothing. Made on demand: a checkpoint needs only the last of many changes. */
+  /**
+   * The stored form, which is empty for an empty table. Computed lazily, because a checkpoint needs only the last of
+   * many changes.
+   */
   get encoded(): Uint8Array {
     return (this.#encoded ??= rightsTable.encode(this.table))
   }
@@ -73,9 +82,9 @@ export class Rights {
     return (this.#checksum ??= this.size === 0 ? 0 : crc32(this.encoded))
   }
 
-  /** Throws a WireError if the bytes are not those of `encoded`. */
+  /** The inverse of `encoded`. Throws WireError if the bytes are malformed. */
   static decode(encoded: Uint8Array): Rights {
-    // Strings are decoded, and bytes are views of a record that need not stay in memory.
+    // Copied, because decoded byte fields are views of a record that should not be kept in memory.
     return encoded.length === 0 ? Rights.NONE : new Rights(rightsTable.decode(new Uint8Array(encoded)))
   }
 
@@ -97,9 +106,9 @@ export class Rights {
   }
 
   /**
-   * Returns the refusal of a request of this user; undefined if it is allowed.
+   * Returns a refusal if the user lacks the required permissions, or undefined if the request is allowed.
    *
-   * @param user undefined if it is not known who asks
+   * @param user undefined if the caller is anonymous
    */
   refusalOf(user: string | undefined, needs: Needs): ErrorDetail | undefined {
     if (!this.enabled) return undefined
@@ -117,13 +126,13 @@ export class Rights {
     return undefined
   }
 
-  /** The keys that a user may read, or write. Undefined for administrators, and for somebody who is no user. */
+  /** The keys that a user may read or write. Undefined for administrators and for unknown users. */
   reachOf(name: string | undefined, what: 'read' | 'write'): Reach | undefined {
     const allowance = name === undefined ? undefined : this.#allowanceOf(name)
     return allowance?.isRoot === false ? allowance[what] : undefined
   }
 
-  /** All users and roles, without the passwords. */
+  /** All users and roles, without passwords. */
   get shown(): RightsTable {
     return { ...this.table, users: this.table.users.map((user) => ({ ...user, password: NO_BYTES })) }
   }
@@ -153,7 +162,7 @@ export class Rights {
   }
 }
 
-/** The answers to those with names that nobody can have. */
+/** The error messages for anonymous callers and for the placeholder names. */
 const IN_WORDS: ReadonlyMap<string | undefined, string> = new Map([
   [undefined, 'authentication required: provide a user name and password, a token, or a certificate'],
   [WRONG, 'invalid user name or password'],
@@ -161,7 +170,7 @@ const IN_WORDS: ReadonlyMap<string | undefined, string> = new Map([
   [EXPIRED, 'the token has expired: request a new one'],
 ])
 
-/** Returns the refusal of a request of somebody who is no user of the cluster. */
+/** Returns the refusal for a caller who is not one of the cluster's users. */
 export function unauthenticated(user: string | undefined): ErrorDetail {
   if (user === TOO_MANY)
     return refusal('RESOURCE_EXHAUSTED', 'too many password checks in progress: try again later')
@@ -172,7 +181,7 @@ function denied(message: string): ErrorDetail {
   return refusal('PERMISSION_DENIED', message)
 }
 
-/** Names the keys of a range. */
+/** Describes a key range for an error message. */
 function inWords({ from, to }: KeyRange): string {
   const quoted = (key: Uint8Array): string => JSON.stringify(Buffer.from(key).toString())
   const isOneKey = to !== undefined && to.length === from.length + 1 && to.at(-1) === 0
@@ -183,16 +192,22 @@ function inWords({ from, to }: KeyRange): string {
     : `all keys from ${quoted(from)} to ${quoted(to)}`
 }
 
-/** Keys from `from` on and before `to`, as latin1 strings, which sort like the bytes. Without `to`, to the end. */
+/**
+ * The keys in [`from`, `to`), as latin1 strings, which sort like the bytes. Without `to`, the span has no upper
+ * bound.
+ */
 interface Span {
   readonly from: string
   readonly to: string | undefined
 }
 
-/** The keys that somebody may read, or write. Ranges that touch are one: two rights together allow a range over both. */
+/**
+ * The keys that a user may read or write. Adjacent ranges are merged, so two permissions together allow a range that
+ * spans both.
+ */
 export class Reach {
   readonly #spans: readonly Span[]
-  /** The same as bytes. */
+  /** The same spans as bytes. */
   readonly #bounds: readonly (readonly [from: Uint8Array, to: Uint8Array | undefined])[]
 
   constructor(permissions: readonly Permission[]) {
@@ -207,9 +222,9 @@ export class Reach {
     ])
   }
 
-  /** True if a key is within reach. `compare` compares it with another one, so that nobody has to copy it. */
+  /** True if the set contains a key. `compare` compares that key with another, which avoids copying it. */
   includes(compare: (key: Uint8Array) => number): boolean {
-    // The ranges are in order, and apart. So only the last one that begins at or before the key can have it.
+    // The ranges are sorted and disjoint, so only the last one that starts at or before the key can contain it.
     let low = 0
     let high = this.#bounds.length
     while (low < high) {
@@ -222,7 +237,7 @@ export class Reach {
     return to === undefined || compare(to) < 0
   }
 
-  /** The parts of a range that are within reach, in order. */
+  /** The parts of a range that are in the set, in order. */
   within(range: KeyRange): KeyRange[] {
     const isBefore = (key: Uint8Array, end: Uint8Array | undefined): boolean =>
       end === undefined || Buffer.compare(key, end) < 0
@@ -234,7 +249,7 @@ export class Reach {
       .filter(({ from, to }) => isBefore(from, to))
   }
 
-  /** True if all keys of this range are within reach. */
+  /** True if the set contains every key in this range. */
   covers(range: KeyRange): boolean {
     const from = keyString(range.from)
     const to = range.to === undefined ? undefined : keyString(range.to)
@@ -255,33 +270,33 @@ function merged(sorted: readonly Span[]): Span[] {
   return spans
 }
 
-/** The rights that a request needs. */
+/** The permissions that a request requires. */
 export interface Needs {
   readonly read: readonly KeyRange[]
   readonly write: readonly KeyRange[]
-  /** Only an administrator may do it. */
+  /** True if only an administrator may make the request. */
   readonly isAdministration?: boolean
 }
 
-/** Everybody may do it who is a user. */
+/** Allowed for any authenticated user. */
 export const NOTHING: Needs = Object.freeze({ read: [], write: [] })
-/** The rights that changes of the cluster itself need. */
+/** Required for changes to the cluster itself. */
 export const ADMINISTRATION: Needs = Object.freeze({ ...NOTHING, isAdministration: true })
 
-/** The range that has only this key. */
+/** The range that contains only this key. */
 export function rangeOf(key: Uint8Array): KeyRange {
   return { from: key, to: keyAfter(key) }
 }
 
-/** True if users set their own password. */
+/** True if the operation sets the user's own password. */
 export function isOwnPassword(operation: Operation, user: string | undefined): boolean {
   return operation.type === 'rights' && operation.action === 'setPassword' && operation.user === user
 }
 
 /**
- * The rights that a write needs. Whoever is told what was there needs the right to read it, too.
+ * The permissions that a write requires. Returning previous values also requires read permission.
  *
- * @param keysOf returns the keys of a lease, which go with it, or only those that the user may not write
+ * @param keysOf returns the keys that are deleted along with a lease, or just those that the user may not write
  */
 export function needsOf(
   operation: Operation,
@@ -316,7 +331,7 @@ export function needsOf(
   }
 }
 
-/** The object of a read. */
+/** What a read accesses. */
 export interface Reading {
   readonly keys: readonly Uint8Array[]
   readonly range?: KeyRange | undefined
@@ -326,7 +341,7 @@ export interface Reading {
   readonly own?: boolean | undefined
 }
 
-/** The rights that a read needs. If it asks for the keys of leases, it needs the right to read them, too. */
+/** The permissions that a read requires. Listing the keys of leases also requires read permission on those keys. */
 export function needsOfRead({ keys, range, rights, own }: Reading): Needs {
   if (rights) return own ? NOTHING : ADMINISTRATION
   if (range !== undefined) return { read: [range], write: [] }
@@ -334,9 +349,10 @@ export function needsOfRead({ keys, range, rights, own }: Reading): Needs {
 }
 
 /**
- * Both ways of a transaction count: which one is taken would tell what its conditions read.
+ * Both branches of a transaction count, because the branch taken reveals what its conditions read.
  *
- * @param leases gets the leases to which keys are attached, each once: one may have very many keys to look at
+ * @param leases collects the leases that keys are attached to, once each, because a lease may have very many keys to
+ *   check
  */
 function needsOfAll(
   { conditions, then, otherwise }: Transaction,
@@ -361,20 +377,20 @@ function needsOfAll(
   return { read, write }
 }
 
-/** The most bytes that all users and roles may have. Each checkpoint writes them. */
+/** The maximum total size of all users and roles, in bytes. Every checkpoint writes them. */
 export const MAX_RIGHTS_BYTES = 256 * 1024
 
-/** Names until the level `EtcdRules` is in force. */
+/** The names allowed below feature level `EtcdRules`. */
 const PLAIN_NAME = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,127}$/
 
 /**
- * Names are shown in messages and logs. So they have neither control characters, nor those that end a line or change the direction of
- * text. A space in front is for names that nobody can have. All nodes have to agree, and what Unicode knows of a character depends
- * on the version of Node: so these are listed.
+ * Names appear in messages and logs, so they cannot contain control characters, line separators or characters that
+ * change the text direction. A leading space is reserved for placeholder names. The characters are listed explicitly,
+ * because all nodes must agree and Unicode properties depend on the Node.js version.
  */
 export const NAME = /^(?! )[^\0-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff]{1,128}$/
 
-/** A change is refused. */
+/** Thrown to refuse a change. */
 class Problem extends Error {
   readonly reason: ErrorReason
 
@@ -384,7 +400,11 @@ class Problem extends Error {
   }
 }
 
-/** Returns the rights after a change, or its refusal. @param featureLevel that in force */
+/**
+ * Returns the state after a change, or a refusal.
+ *
+ * @param featureLevel the active feature level
+ */
 export function changed(rights: Rights, change: RightsChange, featureLevel: number): Rights | ErrorDetail {
   try {
     const changes = rights.table.changes + 1
@@ -519,14 +539,14 @@ interface Named {
   readonly name: string
 }
 
-/** Adds or replaces an item. Users and roles are in the order of their names, so that the same rights have the same bytes. */
+/** Adds or replaces an item. Users and roles are sorted by name, so that equal tables have the same encoding. */
 function withItem<Item extends Named>(all: readonly Item[], item: Item, isSorted: boolean): Item[] {
   const sorted = isSorted ? all : all.toSorted((a, b) => (a.name < b.name ? -1 : 1))
   const at = positionOf(sorted, item.name)
   return sorted.toSpliced(at, sorted[at]?.name === item.name ? 1 : 0, item)
 }
 
-/** The position of the first item whose name is not before this one. */
+/** The position of the first item whose name does not sort before this one. */
 function positionOf(sorted: readonly Named[], name: string): number {
   let low = 0
   let high = sorted.length
@@ -542,7 +562,10 @@ function isSorted(all: readonly Named[]): boolean {
   return all.every(({ name }, i) => i === 0 || all[i - 1]!.name < name)
 }
 
-/** How many more bytes the encoding of `next` has. Each item is encoded on its own, so those that both share cancel out. */
+/**
+ * How many bytes larger the encoding of `next` is. Items are encoded independently, so those in both tables cancel
+ * out.
+ */
 function growth(previous: RightsTable, next: RightsTable): number {
   const [oldUsers, newUsers] = differingParts(previous.users, next.users)
   const [oldRoles, newRoles] = differingParts(previous.roles, next.roles)
@@ -552,7 +575,7 @@ function growth(previous: RightsTable, next: RightsTable): number {
   )
 }
 
-/** Both lists without their common beginning and end. */
+/** Both lists without their common prefix and suffix. */
 function differingParts<Item>(a: readonly Item[], b: readonly Item[]): [Item[], Item[]] {
   if (a === b) return [[], []]
   const common = Math.min(a.length, b.length)

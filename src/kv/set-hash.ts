@@ -1,21 +1,20 @@
 /**
- * A hash of a set that does not depend on the order of its elements and follows each change at a constant
- * cost: every element is mixed into 64 bits, in two lanes of 32, and the lanes of all elements are added up,
- * modulo 2^32 each. An element that goes is subtracted. Replicas that applied the same entries have the same
- * sum, and a full scan gives it anew (`state-hash.ts`).
+ * An order-independent hash of a set that can be updated in constant time. Each element is mixed into 64 bits, as two
+ * 32-bit lanes, and the lanes of all elements are summed, each modulo 2^32. Removing an element subtracts it.
+ * Replicas that have applied the same entries have the same sum, and a full scan can recompute it (`state-hash.ts`).
  *
- * An element is its kind, the CRC32 of its bytes (computed anyway: it is the record's checksum) and four
- * numbers of up to 53 bits. Its mixing is one-to-one in the CRC when the rest is equal.
+ * An element consists of its kind, the CRC32 of its bytes (already computed as the record's checksum) and four
+ * numbers of up to 53 bits. With everything else equal, the mixing is one-to-one in the CRC.
  *
- * Its strength: this finds accidents, not attacks; whoever chooses keys and values can make two sets that
- * collide. Two states that differ in the bytes of one key or value only, differ in hash whenever the CRCs do:
- * always for a burst of up to 32 bits, and else but for one case in 2^32. A difference in revisions, versions,
- * sequence numbers or in the elements that are there goes unnoticed once in 2^64.
+ * This detects accidents, not attacks: anyone who chooses keys and values can construct two colliding sets. Two
+ * states that differ only in the bytes of one key or value have different hashes whenever the CRCs differ: always for
+ * a burst error of up to 32 bits, and otherwise in all but 1 in 2^32 cases. A difference in revisions, versions,
+ * sequence numbers or set membership goes undetected in 1 in 2^64 cases.
  */
 export class SetHash {
   #low: number
   #high: number
-  /** The element that is being mixed. Kept to avoid an allocation for each one. */
+  /** Scratch space for the element being mixed, to avoid an allocation per element. */
   readonly #words = new Int32Array(10)
 
   constructor(value = 0n) {
@@ -23,25 +22,25 @@ export class SetHash {
     this.#high = Number(value >> 32n) | 0
   }
 
-  /** The sum, 64 bits. */
+  /** The 64-bit sum. */
   get value(): bigint {
     return (BigInt(this.#high >>> 0) << 32n) | BigInt(this.#low >>> 0)
   }
 
-  /** Adds an element. Numbers that its kind has no use for are 0. */
+  /** Adds an element. Pass 0 for any numbers that its kind does not use. */
   add(kind: number, checksum: number, a: number, b: number, c: number, d: number): void {
     this.#change(1, kind, checksum, a, b, c, d)
   }
 
-  /** Takes an element out that was added with the same arguments. */
+  /** Removes an element that was added with the same arguments. */
   subtract(kind: number, checksum: number, a: number, b: number, c: number, d: number): void {
     this.#change(-1, kind, checksum, a, b, c, d)
   }
 
-  /** MurmurHash3 with a seed for each lane. A round is one-to-one in the hash as well as in the word. */
+  /** MurmurHash3 with a separate seed per lane. Each round is one-to-one in both the hash and the word. */
   #change(sign: 1 | -1, kind: number, checksum: number, a: number, b: number, c: number, d: number): void {
     const words = this.#words
-    // The array keeps the lower 32 bits of what it is given.
+    // An Int32Array keeps only the low 32 bits of each value.
     words[0] = kind
     words[1] = a
     words[2] = a / 2 ** 32
@@ -81,7 +80,7 @@ export const ElementKind = {
 const LOW_SEED = 0x9e37_79b9
 const HIGH_SEED = 0x7f4a_7c15
 
-/** The finalizer of MurmurHash3: every bit of the input changes about half of the output's. */
+/** The MurmurHash3 finalizer: each input bit flips about half of the output bits. */
 function finalized(mixed: number): number {
   let hash = Math.imul(mixed ^ (mixed >>> 16), 0x85eb_ca6b)
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2_ae35)

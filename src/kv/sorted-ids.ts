@@ -1,9 +1,9 @@
-/** A chunk is split beyond this size, which bounds the cost of an insertion. */
+/** A chunk is split once it exceeds this size, which bounds the cost of an insertion. */
 const MAX_CHUNK = 512
 
-/** A set of ids in ascending order, so that a list can continue after any id, on any node. */
+/** A sorted set of ids, so that a listing can resume after any id, on any node. */
 export class SortedIds {
-  /** None is empty. */
+  /** No chunk is empty. */
   readonly #chunks: bigint[][] = []
 
   /** Adds an id that is not in the set. */
@@ -31,7 +31,7 @@ export class SortedIds {
     }
   }
 
-  /** The position of the last chunk that begins at or below `id`, or else 0. */
+  /** The position of the last chunk that starts at or below `id`, or 0 if there is none. */
   #chunkOf(id: bigint): number {
     let low = 0
     for (let high = this.#chunks.length - 1; low < high;) {

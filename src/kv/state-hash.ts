@@ -9,21 +9,21 @@ import { decodeSession } from './sessions.ts'
 import { ElementKind, SetHash } from './set-hash.ts'
 import { mirroringState } from '../wire/mirroring.ts'
 
-/** What replicas have in common beside what they store. */
+/** The state that replicas share, apart from their keys, sessions and leases. */
 export type StorePosition = Pick<
   Meta,
   'revision' | 'compactedRevision' | 'clusterTimeMs' | 'featureLevel' | 'mirroring'
 > & { readonly rights: Pick<Rights, 'checksum'>; readonly lineage: Pick<Lineage, 'checksum'> }
 
-/** The hashes of the parts of a state. */
+/** The hashes of the individual parts of a state. */
 export type PartHashes = Pick<Meta, 'keysHash' | 'sessionsHash' | 'leasesHash'>
 
-/** The hash over all that replicas at the same applied index have in common, as 16 hexadecimal digits. */
+/** The hash of everything that replicas at the same applied index have in common, as 16 hexadecimal digits. */
 export function combinedHash(parts: PartHashes, position: StorePosition): string {
   const { revision, clusterTimeMs, compactedRevision, featureLevel, rights, lineage } = position
   const store = new SetHash()
   store.add(ElementKind.Store, rights.checksum, revision, clusterTimeMs, compactedRevision, featureLevel)
-  // Older nodes know of none, and agree as long as there is none.
+  // Older nodes do not know about lineages, and their hashes match as long as there is none.
   if (lineage.checksum !== 0) store.add(ElementKind.Lineage, lineage.checksum, 0, 0, 0, 0)
   const mirroring = mirroringState.encode(position.mirroring)
   if (mirroring.length > 0) store.add(ElementKind.Mirroring, crc32(mirroring), 0, 0, 0, 0)
@@ -31,7 +31,7 @@ export function combinedHash(parts: PartHashes, position: StorePosition): string
   return sum.toString(16).padStart(16, '0')
 }
 
-/** Computes the hash of a state anew, from the rows of its store, in any order. */
+/** Recomputes a state's hash from the records in its store, in any order. */
 export class StateHasher {
   readonly #present = new SetHash()
   readonly #sessions = new SetHash()
@@ -50,10 +50,10 @@ export class StateHasher {
   }
 
   /**
-   * Counts a row of any kind.
+   * Adds a record of any kind.
    *
-   * @param present for a row of changes, which of them are the present ones of their keys; see `PresentRows.of`
-   * @throws DamagedDataError if the row is not what was written under its key
+   * @param liveMask for a row of changes, which of them are their keys' current ones; see `LiveRows.of`
+   * @throws DamagedDataError if the record is damaged or belongs under another key
    */
   add(storeKey: Uint8Array, record: Uint8Array, present: number): void {
     if (storeKey[0] === Prefix.Row) {
@@ -86,7 +86,7 @@ export class StateHasher {
     }
   }
 
-  /** The hash of all that was counted, for a store at this position. */
+  /** The hash of everything added so far, for a store at this position. */
   hash(position: StorePosition): string {
     return combinedHash(this.parts, position)
   }

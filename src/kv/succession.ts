@@ -2,44 +2,52 @@ import type { Following } from '../wire/mirroring.ts'
 import type { ClusterRef } from '../wire/types.ts'
 import { type Ancestor, Lineage } from './history/lineage.ts'
 
-// The rules by which one cluster continues another. Restores, promotions and forced recoveries all follow them, because in each
-// case the old cluster may have gone on, and its clients may hold revisions, leases and sessions that nobody inherited.
+// The rules for how one cluster succeeds another. Restores, promotions and forced recoveries all follow them, because
+// in each case the old cluster may have kept running, and its clients may hold revisions, leases and sessions that
+// were never inherited.
 
-/** The distance from the known revisions to a successor's first one, if no clock helps. */
+/** The distance from the known revisions to a successor's first one, when the clock cannot be used. */
 const REVISION_GAP = 2 ** 40
 
-/** The highest revision at which a cluster can begin. It leaves room for its own, and for another restore. */
+/**
+ * The highest revision at which a cluster can start. It leaves room for the cluster's own revisions and for another
+ * restore.
+ */
 export const MAX_FIRST_REVISION = Number.MAX_SAFE_INTEGER - REVISION_GAP
 
 /**
- * A provisional gap is REVISION_GAP, or leaves this remainder, which no round number does. It is recognized by that, because older
- * releases could not keep a flag. Two steps must be fewer microseconds than an election takes, or the provisional revision could be
- * ahead of the first leader's clock.
+ * A provisional gap either equals REVISION_GAP or leaves this remainder, which no round number does. That is how it
+ * is recognized, because older releases could not store a flag. Two steps, read as microseconds, must be shorter than
+ * an election, or the provisional revision could be ahead of the first leader's clock.
  */
 const PROVISIONAL = Object.freeze({ step: 2 ** 16, remainder: 0xba15 })
 
-/** A clock that shows an earlier time than this, in milliseconds since 1970, was never set. Some machines start at 1970. */
+/** A clock that reads earlier than this, in milliseconds since 1970, was never set. Some machines boot at 1970. */
 const EARLIEST_MS = Date.UTC(2026, 0)
 
 /**
- * The revision for a cluster that begins now: the microseconds since 1970, or 0 if the clock was never set. No cluster keeps up a
- * million revisions per second, so this is above every revision of the old cluster, and of an earlier attempt to restore the same
- * backup. However often a cluster is restored, the numbers last until the year 2255.
+ * The revision for a cluster that starts now: the microseconds since 1970, or 0 if the clock was never set. No
+ * cluster sustains a million revisions per second, so this is above every revision of the old cluster, and of any
+ * earlier attempt to restore the same backup. However often a cluster is restored, the numbers last until the year
+ * 2255.
  */
 export function revisionOfNow(nowMs: number): number {
   return nowMs < EARLIEST_MS ? 0 : Math.floor(nowMs) * 1000
 }
 
-/** The first revision of a successor: `wanted`, if that is above all that the lineage is known to have reached. */
+/**
+ * A successor's first revision: `preferred`, provided that it is above the highest revision the lineage is known to
+ * have reached.
+ */
 export function revisionAfter(reached: number, wanted: number): number {
   return wanted > reached && wanted <= MAX_FIRST_REVISION ? wanted : reached + REVISION_GAP
 }
 
 /**
- * The first revision for members that are restored separately, and so cannot use their clocks. Their first leader raises it: see
- * `identified`.
+ * The first revision for members that are restored separately, and therefore cannot use their clocks. Their first
+ * leader raises it; see `assignIdentity`.
  *
- * @param isRaisedFirst false if the cluster may take writes before that, because its feature level has to rise first
+ * @param isRaisedFirst false if the cluster may accept writes before that, because its feature level must rise first
  */
 export function provisionalRevision(lastRevision: number, reached: number, isRaisedFirst: boolean): number {
   const { step, remainder } = PROVISIONAL
@@ -47,12 +55,12 @@ export function provisionalRevision(lastRevision: number, reached: number, isRai
   return lastRevision + (isRaisedFirst ? gap : Math.max(gap, REVISION_GAP))
 }
 
-/** The clusters whose state a standby has, the oldest first. */
+/** The clusters whose state a standby holds, oldest first. */
 export function sourcesOf({ sourceId, sourceIdentity, sourceAncestors = [] }: Following): ClusterRef[] {
   return [...sourceAncestors.toReversed(), { clusterId: sourceId, identity: sourceIdentity }]
 }
 
-/** Adds the clusters whose state is inherited, the oldest first, and the gap after the last of them. */
+/** Appends the clusters whose state is inherited, oldest first, with the gap after the last of them. */
 export function continued(
   { ancestors }: Lineage,
   predecessors: readonly ClusterRef[],
@@ -66,10 +74,10 @@ export function continued(
 }
 
 /**
- * Gives a lineage its identity. If the store is still at a provisional first revision, also moves it on to the leader's clock, by a
- * second gap, so that a watch that has begun meanwhile continues.
+ * Assigns a lineage its identity. If the store is still at a provisional first revision, also advances it to the
+ * leader's clock. That adds a second gap, so that a watch started in the meantime can continue.
  *
- * @param clockRevision undefined if the revision must stay
+ * @param clockRevision undefined if the revision must not change
  */
 export function identified(
   lineage: Lineage,
@@ -90,19 +98,19 @@ export function identified(
   return { lineage: new Lineage(ancestors, identity), revision: firstRevision }
 }
 
-/** The ids of sessions that have an offset are at least this. */
+/** The minimum id of a session that has an offset. */
 export const MIN_SESSION_OFFSET = 2 ** 51
 
 /**
- * The number that a successor or a standby adds to a log index to make a session's id. It is random, so an id from another
- * cluster of the lineage finds no session here. Clusters without relatives keep small ids, which are faster.
+ * The offset that a successor or standby adds to a log index to form a session id. It is random, so an id from
+ * another cluster in the lineage matches no session here. Other clusters keep small ids, which are faster.
  */
 export function sessionOffset({ identity, ancestors }: Lineage, following: Following | undefined): number {
   if (identity === undefined || (ancestors.length === 0 && following === undefined)) return 0
   return MIN_SESSION_OFFSET + 8 * Buffer.from(identity).readUIntBE(8, 6)
 }
 
-/** The number that makes a cluster's lease ids differ from those of all others; undefined without an identity. */
+/** The salt that makes a cluster's lease ids differ from every other cluster's. Undefined without an identity. */
 export function leaseSalt({ identity }: Lineage): bigint | undefined {
   return identity && Buffer.from(identity).readBigUInt64BE()
 }

@@ -6,7 +6,7 @@ import type { RowDirectory } from '../rows/row-directory.ts'
 import type { Rows } from '../rows/rows.ts'
 import type { ChangeRead, TakeChange } from '../types.ts'
 
-/** The cost of reading a row and of a change, counted in bytes. */
+/** The cost of reading a row and of delivering a change, in bytes of the read budget. */
 const ROW_BYTES = 8 * 1024
 const CHANGE_BYTES = 64
 
@@ -16,34 +16,34 @@ export interface CursorParts {
   readonly directory: RowDirectory
   readonly rows: Rows
   readonly newRows: NewRows
-  /** The last part of a copy from another cluster: a new object for each. Its keys are not history. */
+  /** The last chunk copied from another cluster, as a new object for each chunk. Copied keys are not history. */
   lastCopy(): { readonly revision: number }
-  /** The store's revision. Changes after it belong to an entry that is being applied. */
+  /** The store's revision. Later changes belong to an entry that is still being applied. */
   newest(): number
 }
 
 /**
- * Goes through the changes of all keys as they are stored, in the order of revisions: from one that is not compacted up to the
- * newest, and later on to those that were made since.
+ * Iterates over the stored changes of all keys in revision order: from an uncompacted revision up to the latest, and
+ * then on to changes made since.
  *
- * Changes that clients made are in rows with ascending numbers. Rows that cleaning has filled lie between them. Those have
- * nothing from after the compaction, so all of it is older than what comes next.
+ * Client changes are in rows with ascending numbers. Rows filled by the cleaner lie between them, but those hold
+ * nothing from after the compaction, so their contents are always older than the next change.
  */
 export class ChangeCursor implements ChangeRead {
   readonly #parts: CursorParts
-  /** The next change is in this row, or a later one, and not before this position. */
+  /** The next change is in this row or a later one, and not before this position. */
   #row = 0
   #position = 0
-  /** The line of `replaced` for the next change. Each change has one, in the same order. */
+  /** The number of the next change's record in `undoLog`. Every change has one, in the same order. */
   #line = 0
-  /** The revision of the next change, at least. */
+  /** A lower bound on the revision of the next change. */
   #next = 0
   #shown = 0
   #lastCopy: object
 
   /**
-   * @param revision the first one to show: after the compaction, and at most one after the newest
-   * @param shown the number of its changes to pass over
+   * @param revision the first revision to deliver: after the compaction, and at most one past the latest
+   * @param delivered how many of its changes to skip
    */
   constructor(parts: CursorParts, revision: number, shown: number) {
     this.#parts = parts
@@ -60,7 +60,7 @@ export class ChangeCursor implements ChangeRead {
       this.#goToEnd()
       return
     }
-    // Not always `revision`: an empty store has one, too, and so has a gap between two clusters.
+    // Not always `revision`: an empty store has a revision without changes, and so does a gap between two clusters.
     const first = replaced.record(this.#line)
     this.#next = Math.min(first.revision, this.#parts.newest() + 1)
     const search = new LookBack({ index, replaced }, first.cell, first.revision)
@@ -103,7 +103,7 @@ export class ChangeCursor implements ChangeRead {
         take(row, replaced.record(this.#line).place)
         this.#line = replaced.after(this.#line)
       }
-      // The next changes come into this row.
+      // This row is still open, so the next changes will be appended to it.
       if (this.#row === newRows.open) break
     }
     this.#endRevision()
@@ -132,7 +132,7 @@ export class ChangeCursor implements ChangeRead {
     this.#row = newRows.open ?? newRows.last + 1
   }
 
-  /** All changes of a revision were shown. Skips the revisions that have none. */
+  /** Called once all changes of a revision have been delivered. Skips revisions without changes. */
   #endRevision(): void {
     const { replaced } = this.#parts
     const next = this.#line < replaced.end ? replaced.record(this.#line).revision : Infinity

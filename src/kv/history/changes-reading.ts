@@ -8,13 +8,14 @@ import { entryOf } from '../rows/change.ts'
 import type { RangeFound, RangeRead } from '../types.ts'
 import { pastRefusal, type StoreRevisions } from './past.ts'
 
-/** The cost of a step of the search and of reading a row, counted in bytes. */
+/** The cost of a search step and of reading a row, in bytes of the read budget. */
 const STEP_BYTES = 8 * 1024
 const ROW_BYTES = 8 * 1024
 
 /**
- * A read of all changes of one key that can still be read, from the newest back to the one that counted at the compaction. A
- * deletion has version 0. It may take several turns. If history is compacted meanwhile, it ends earlier.
+ * Reads all available changes of one key, from the newest back to the one that was current at the compaction. A
+ * deletion has version 0. The read may span several event loop turns, and ends early if history is compacted in the
+ * meantime.
  */
 export class ChangesReading implements RangeRead {
   readonly #store: StoreRevisions
@@ -22,16 +23,16 @@ export class ChangesReading implements RangeRead {
   readonly #query: RangeQuery
   readonly #revision: number
   readonly #entries: EncodedEntries
-  /** The next change is the one that counted at this revision. */
+  /** The next change to return is the one that was current at this revision. */
   #next: number
   #search: LookBack | undefined
-  /** The compaction as of the beginning of the search. The key can be gone after another one. */
+  /** The compacted revision when the search started. Another compaction may remove the key. */
   #compacted = 0
 
   /**
-   * @param query its range begins with the key; the revisions of its bounds count, and its limit
-   * @param revision the newest one to show
-   * @param maxBytes the largest answer, in bytes
+   * @param query its range starts with the key; its modRevision bounds and its limit apply
+   * @param revision the newest revision to return
+   * @param maxBytes the maximum response size, in bytes
    */
   constructor(store: StoreRevisions, space: KeySpace, query: RangeQuery, revision: number, maxBytes: number) {
     this.#store = store

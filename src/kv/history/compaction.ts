@@ -1,8 +1,8 @@
 import type { RevisionMarks } from './revision-marks.ts'
 
 /**
- * The revision up to which history was discarded. That is decided by a log entry, so all replicas refuse the same reads. Each replica
- * frees the space later, at its own pace (`Cleaning`), and nothing visible may depend on that.
+ * The revision up to which history has been discarded. A log entry sets it, so all replicas refuse the same reads.
+ * Each replica reclaims the space later, at its own pace (see `Cleaner`), and nothing observable may depend on that.
  */
 export class Compaction {
   readonly #marks: RevisionMarks
@@ -13,14 +13,14 @@ export class Compaction {
     this.#revision = revision
   }
 
-  /** The oldest revision that can be read; 0 if nothing was discarded yet. */
+  /** The oldest readable revision, or 0 if nothing has been discarded yet. */
   get revision(): number {
     return this.#revision
   }
 
   /**
-   * Discards the history before `revision`. Does nothing if that has already happened. Returns false, and does nothing, if the revision
-   * is in the future.
+   * Discards the history before `revision`, unless that has already happened. Returns false, and does nothing, if the
+   * revision is in the future.
    *
    * @param current the store's revision
    */

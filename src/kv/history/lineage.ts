@@ -2,39 +2,40 @@ import { crc32 } from 'node:zlib'
 import { Reader, Writer } from '../../wire/protobuf.ts'
 import type { ClusterRef } from '../../wire/types.ts'
 
-/** The maximum number of ancestors that a cluster names to others. It may be restored every night. */
+/** The maximum number of ancestors that a cluster reports to others. A cluster might be restored every night. */
 const MAX_NAMED_ANCESTORS = 64
 
 /**
- * A cluster whose state became that of another one: by a restore, a promotion, or `recover --force-new-cluster`. Both revisions
- * are 0 for one whose state came by way of a standby's source, so that it leaves no gap here.
+ * A cluster whose state another one inherited, through a restore, a promotion or `recover --force-new-cluster`. Both
+ * revisions are 0 for an ancestor inherited by way of a standby's source, so that it leaves no gap here.
  */
 export interface Ancestor extends ClusterRef {
   /** The last of its revisions that was inherited. */
   readonly lastRevision: number
-  /** The revision at which its successor began. The successor's first write got the one after it. */
+  /** The revision at which its successor started. The successor's first write got the next one. */
   readonly firstRevision: number
 }
 
 /**
- * The identity of a cluster, and the clusters that it continues, the oldest first. It is a value, and a part of the replicated state.
+ * A cluster's identity and its ancestors, oldest first. Immutable, and part of the replicated state.
  *
- * The old cluster may have gone on after the backup, so that its clients know of revisions that nobody inherited. If its
- * successor gave these numbers to other changes, a client that watches from there on would hear of nothing for a long time,
- * and would take old values for the present ones. So the successor begins far above them, and leaves a gap. Whoever names
- * a revision in the gap has followed the old cluster, and gets COMPACTED: on that, clients read everything anew.
+ * The old cluster may have kept running after the backup, so its clients may know revisions that were never
+ * inherited. If the successor reused those numbers for other changes, a client watching from there would receive no
+ * events for a long time, and would mistake old values for current ones. The successor therefore starts far above
+ * them, leaving a gap. A client that requests a revision in the gap must have followed the old cluster. It gets
+ * COMPACTED, which makes it reread everything.
  */
 export class Lineage {
-  /** That of a cluster that began by itself. */
+  /** The lineage of a cluster without ancestors. */
   static readonly NONE = new Lineage([])
 
   readonly ancestors: readonly Ancestor[]
-  /** Undefined until the cluster's first leader at the feature level `Identity` has chosen it. */
+  /** Undefined until the cluster's first leader at feature level `Identity` has chosen it. */
   readonly identity: Uint8Array | undefined
-  /** As stored; empty if there is neither. */
+  /** The stored form. Empty if there are no ancestors and no identity. */
   readonly encoded: Uint8Array
   readonly checksum: number
-  /** For each ancestor, how many revisions the gaps up to and including its own have skipped. */
+  /** For each ancestor, the number of revisions skipped by all gaps up to and including its own. */
   readonly #skipped: readonly number[]
 
   constructor(ancestors: readonly Ancestor[], identity?: Uint8Array) {
@@ -48,7 +49,7 @@ export class Lineage {
     )
   }
 
-  /** Throws a WireError if the bytes are not those of `encoded`. */
+  /** The inverse of `encoded`. Throws WireError if the bytes are malformed. */
   static decode(encoded: Uint8Array): Lineage {
     const ancestors: Ancestor[] = []
     let identity: Uint8Array | undefined
@@ -61,12 +62,12 @@ export class Lineage {
     return encoded.length === 0 ? Lineage.NONE : new Lineage(ancestors, identity)
   }
 
-  /** The ancestors that the cluster names to clients and standbys, the newest first. */
+  /** The ancestors that the cluster reports to clients and standbys, newest first. */
   get namedAncestors(): readonly ClusterRef[] {
     return this.ancestors.slice(-MAX_NAMED_ANCESTORS).reverse()
   }
 
-  /** The first revision from this one on that is in no gap. */
+  /** The first revision at or after this one that is not in a gap. */
   beyondGap(revision: number): number {
     const gap = this.ancestors.find(
       ({ lastRevision, firstRevision }) => revision > lastRevision && revision < firstRevision,
@@ -74,7 +75,9 @@ export class Lineage {
     return gap?.firstRevision ?? revision
   }
 
-  /** The revision of the store right before the change that came after the one at `revision`. */
+  /**
+   * The store's revision just before the first change after `revision`. It differs from `revision` only across a gap.
+   */
   settled(revision: number): number {
     let settled = revision
     for (const { lastRevision, firstRevision } of this.ancestors)
@@ -82,7 +85,10 @@ export class Lineage {
     return settled
   }
 
-  /** The number of a revision if the gaps are not counted. A revision in a gap has that of the last one before it. */
+  /**
+   * A revision's number when gaps are not counted. A revision inside a gap has the number of the last one before the
+   * gap.
+   */
   ordinal(revision: number): number {
     for (let i = this.ancestors.length - 1; i >= 0; i--) {
       const { lastRevision, firstRevision } = this.ancestors[i]!
@@ -92,7 +98,7 @@ export class Lineage {
     return revision
   }
 
-  /** The revision of the change with this number. See `ordinal`. */
+  /** The revision of the change with this number. The inverse of `ordinal`. */
   revisionOf(ordinal: number): number {
     for (let i = this.ancestors.length - 1; i >= 0; i--) {
       const skipped = this.#skipped[i]!
@@ -119,7 +125,7 @@ function encode(ancestors: readonly Ancestor[], identity: Uint8Array | undefined
 function readAncestor(reader: Reader): Ancestor {
   const ancestor = { clusterId: new Uint8Array(0), lastRevision: 0, firstRevision: 0 }
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
-    // Copied, because bytes are views of a record that need not stay in memory.
+    // Copied, because the bytes are a view of a record that should not be kept in memory.
     if (tag === 0x0a) ancestor.clusterId = Uint8Array.from(reader.bytes())
     else if (tag === 0x10) ancestor.lastRevision = reader.uint()
     else if (tag === 0x18) ancestor.firstRevision = reader.uint()

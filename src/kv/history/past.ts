@@ -5,14 +5,14 @@ import type { KeySpace } from '../key-space.ts'
 import { entryOf } from '../rows/change.ts'
 import type { KeyEntry, PastRead, StateMachine } from '../types.ts'
 
-/** The cost of a step of a search and of reading a row, counted in bytes. */
+/** The cost of a search step and of reading a row, in bytes of the read budget. */
 const STEP_BYTES = 8 * 1024
 const ROW_BYTES = 16 * 1024
 
-/** Tells which revisions can be read. */
+/** Determines which revisions can be read. */
 export type StoreRevisions = Pick<StateMachine, 'revision' | 'compactedRevision' | 'lineage'>
 
-/** A read of keys as they were at a revision. What they were cannot change, so it may take several turns. */
+/** Reads keys as of a revision. The past cannot change, so the read may span several event loop turns. */
 export class PastReading implements PastRead {
   readonly #store: StoreRevisions
   readonly #space: KeySpace
@@ -21,10 +21,10 @@ export class PastReading implements PastRead {
   readonly #maxBytes: number
   readonly #found: (KeyEntry | undefined)[] = []
   readonly #size: AnswerSize
-  /** The search for the next key, if it has begun. */
+  /** The search for the next key, if one is in progress. */
   #search: LookBack | undefined
 
-  /** @param maxBytes the largest answer, in bytes */
+  /** @param maxBytes the maximum response size, in bytes */
   constructor(
     store: StoreRevisions,
     space: KeySpace,
@@ -44,7 +44,7 @@ export class PastReading implements PastRead {
     const refusal = pastRefusal(this.#store, this.#revision)
     if (refusal !== undefined) return refusal
     for (let bytes = 0; this.#found.length < this.#keys.length;) {
-      // The first step is free: most reads ask for one key, which has not changed often since.
+      // The first step is free: most reads are for a single key that has changed only a few times since.
       if (bytes > 0 && bytes >= maxBytes) return undefined
       const key = this.#keys[this.#found.length]!
       this.#search ??= this.#space.lookBack(this.#space.findAny(key), this.#revision)
@@ -66,7 +66,7 @@ export class PastReading implements PastRead {
   }
 }
 
-/** The reason why a revision cannot be read; undefined if it can. */
+/** Returns a refusal if a revision cannot be read, or undefined if it can. */
 export function pastRefusal(
   { revision, compactedRevision, lineage }: StoreRevisions,
   asked: number,
@@ -82,7 +82,11 @@ export function pastRefusal(
   return asked <= revision ? undefined : refusalFor('FUTURE_REVISION', futureRevision(asked, revision))
 }
 
-/** The message for a revision in a gap of the lineage. @param next the first revision after the gap */
+/**
+ * The message for a revision that falls in a gap of the lineage.
+ *
+ * @param next the first revision after the gap
+ */
 export function notInherited(revision: number, next: number): string {
   return (
     `revision ${revision} is not available: this cluster inherited another cluster's state without that revision, ` + `and continues from revision ${next}. Read the keys again`

@@ -8,18 +8,21 @@ import { entryOf } from '../rows/change.ts'
 import type { RangeFound, RangeRead } from '../types.ts'
 import { pastRefusal, type StoreRevisions } from './past.ts'
 
-/** The cost of looking at a key, of looking for an older change of it, and of reading a row, counted in bytes. */
+/**
+ * The cost of visiting a key, of searching for an older change of it, and of reading a row, in bytes of the read
+ * budget.
+ */
 const KEY_BYTES = 64
 const STEP_BYTES = 1024
 const ROW_BYTES = 8 * 1024
 
 const NO_VALUE = Buffer.alloc(0)
-/** Stands for the place of a key's newest change, if it was made at or before the revision. */
+/** Stands in for the location of a key's newest change, if that change was made at or before the revision. */
 const NEWEST = -1
 
 /**
- * A read of a range of keys, all as they were at one revision. It may take several turns: what was at that revision cannot
- * change, whatever is written meanwhile.
+ * Reads a range of keys as of one revision. The read may span several event loop turns, because later writes cannot
+ * change the state at that revision.
  */
 export class RangeReading implements RangeRead {
   readonly #store: StoreRevisions
@@ -29,17 +32,19 @@ export class RangeReading implements RangeRead {
   readonly #entries: EncodedEntries
   #more = false
   #count = 0
-  /** The rest of the range for entries, and for counting. Undefined if there is none. */
+  /**
+   * The part of the range that remains to be collected, and the part that remains to be counted. Undefined once done.
+   */
   #left: KeyRange | undefined
   #toCount: Uint8Array | undefined
-  /** The bytes that this turn may still read; below 0, it ends. */
+  /** The bytes that may still be read in this turn. The turn ends when this drops below 0. */
   #budget = 0
-  /** The search for what the next key was, if it takes several turns. */
+  /** The search for the next key's past state, if it spans several turns. */
   #search: LookBack | undefined
 
   /**
-   * @param revision the one to read at; the entries are all from there
-   * @param maxBytes the largest answer, in bytes
+   * @param revision the revision to read at
+   * @param maxBytes the maximum response size, in bytes
    */
   constructor(store: StoreRevisions, space: KeySpace, query: RangeQuery, revision: number, maxBytes: number) {
     this.#store = store
@@ -68,7 +73,7 @@ export class RangeReading implements RangeRead {
     return { revision: this.#revision, entries: this.#entries, rest }
   }
 
-  /** Gathers entries until the budget is spent, or a folder stands for the next keys. */
+  /** Collects entries until the budget is spent, or until the next keys are folded into a common prefix. */
   #gather(range: KeyRange): void {
     const { reverse } = this.#query
     let isFirst = true
@@ -76,7 +81,7 @@ export class RangeReading implements RangeRead {
       for (const cell of cells) {
         const place = this.#placeOf(cell)
         if (place === undefined || (!isFirst && this.#budget < 0)) {
-          // This key comes again.
+          // Resume at this key.
           const key = this.#space.key(cell)
           this.#left = reverse ? { ...range, to: keyAfter(key) } : { ...range, from: key }
           return
@@ -94,10 +99,10 @@ export class RangeReading implements RangeRead {
     this.#left = undefined
   }
 
-  /** The cells that the query may want, in its order. */
+  /** The cells that may match the query, in the requested order. */
   #candidates(range: KeyRange): Iterable<Uint32Array> {
     const { reverse, delimiter, minCreateRevision: min, maxCreateRevision: max } = this.#query
-    // A folder is listed whatever the revisions of its keys.
+    // A common prefix is listed regardless of the revisions of its keys.
     const isByCreation = max > 0 && delimiter.length === 0 && this.#isLatest
     const cells = isByCreation ? this.#space.createdWithin(range, min, max) : undefined
     if (cells !== undefined) return [reverse ? cells.reverse() : cells]
@@ -108,7 +113,7 @@ export class RangeReading implements RangeRead {
     return !this.#isFull && this.#entries.add(NO_VALUE, 0, 0, 0, 0n, name)
   }
 
-  /** Adds the entry of a key that existed, if the query wants it. Returns false if there is no room for it any more. */
+  /** Adds the entry of a key that existed, if it matches the query. Returns false if there is no room for it. */
   #add(cell: number, place: number): boolean {
     const { keysOnly } = this.#query
     if (place === NEWEST) {
@@ -124,7 +129,7 @@ export class RangeReading implements RangeRead {
     return !this.#isFull && this.#entries.addEntry(entry, keysOnly)
   }
 
-  /** True if there are as many entries as the query wants. One more shows only that there are more. */
+  /** True if the query's limit has been reached. A further match only shows that there are more. */
   get #isFull(): boolean {
     return this.#query.limit > 0 && this.#entries.length === this.#query.limit
   }
@@ -133,7 +138,7 @@ export class RangeReading implements RangeRead {
     return place === NEWEST ? !this.#space.isDeleted(cell) : this.#space.exists(place)
   }
 
-  /** The common part of the keys that are folded together with this one; undefined if it is not folded. */
+  /** The common prefix that this key is folded into, or undefined if it is not folded. */
   #folderOf(cell: number): Buffer | undefined {
     const { delimiter, foldAfter } = this.#query
     if (delimiter.length === 0) return undefined
@@ -173,12 +178,15 @@ export class RangeReading implements RangeRead {
     }
   }
 
-  /** True if the revision is still the store's latest, so that nobody has to look back. */
+  /** True if the revision is still the store's latest, so no history has to be searched. */
   get #isLatest(): boolean {
     return this.#revision === this.#store.revision
   }
 
-  /** The place of the change that counted for a key at the revision; 0 if there was none; undefined if it takes longer. */
+  /**
+   * The location of the change that was current for a key at the revision: 0 if there was none, or undefined if the
+   * search needs more steps.
+   */
   #placeOf(cell: number): number | undefined {
     this.#budget -= KEY_BYTES
     if (this.#space.revision(cell) <= this.#revision) return NEWEST
@@ -190,7 +198,7 @@ export class RangeReading implements RangeRead {
   }
 }
 
-/** The rest of a range behind a folder. */
+/** The rest of a range after a common prefix. */
 function rangeBeyond({ from, to }: KeyRange, folder: Buffer, reverse: boolean): KeyRange | undefined {
   if (reverse) return { from, to: folder }
   const end = prefixEnd(folder)

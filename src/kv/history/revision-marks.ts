@@ -1,41 +1,44 @@
-/** The store's revision at a cluster time. */
+/** The store's revision at a point in cluster time. */
 export interface RevisionMark {
   readonly clusterTimeMs: number
   readonly revision: number
-  /** The size of all changes written until then, in bytes. */
+  /** The size of all changes written up to then, in bytes. */
   readonly historyBytes: number
 }
 
-/** The largest number of marks. */
+/** The maximum number of marks. */
 const MOST = 256
 
-/** The beginning of every store. */
+/** The first mark of every store. */
 const BEGINNING: RevisionMark = Object.freeze({ clusterTimeMs: 0, revision: 0, historyBytes: 0 })
 
-/** The smallest number of marks, spread evenly over their time, once there were enough time stamps. */
+/**
+ * The minimum number of marks once there have been enough timestamps. They are spread evenly over the time they
+ * cover.
+ */
 const LEAST = MOST / 2
 
 /**
- * Tells how old a revision is, as far back as the history goes. Marks are made at time stamps of the log. Their number is limited, so
- * they lie further apart the more time they cover.
+ * Tracks the age of revisions, as far back as history goes. Marks are added at log timestamps. Their number is
+ * limited, so the more time they cover, the further apart they are.
  *
- * Only proposals of compactions use them. They change no answer, so the hash of the state does not include them.
+ * They are only used to propose compactions and never affect a response, so the state hash does not include them.
  */
 export class RevisionMarks {
-  /** The oldest first. Only the first one is at or before the compaction. */
+  /** Oldest first. Only the first one is at or before the compaction. */
   #marks: readonly RevisionMark[]
 
-  /** @param marks from `list`; none for an empty store */
+  /** @param marks from `list`; empty for an empty store */
   constructor(marks: readonly RevisionMark[] = []) {
     this.#marks = marks.length === 0 ? [BEGINNING] : marks
   }
 
-  /** All marks, the oldest first. */
+  /** All marks, oldest first. */
   get list(): readonly RevisionMark[] {
     return this.#marks
   }
 
-  /** Adds the mark of a time stamp, unless it is close to the last one. */
+  /** Adds a mark for a timestamp, unless it is close to the previous one. */
   add(mark: RevisionMark): void {
     const last = this.#marks.at(-1)!
     const first = this.#marks[0]!
@@ -46,18 +49,18 @@ export class RevisionMarks {
     this.#marks = marks.length > MOST ? marks.filter((_, i) => i % 2 === 0) : marks
   }
 
-  /** Drops the marks that a compaction made useless. */
+  /** Drops the marks that a compaction has made obsolete. */
   forget(revision: number): void {
     const last = this.#marks.findLastIndex((mark) => mark.revision <= revision)
     this.#marks = this.#marks.slice(last)
   }
 
-  /** The newest revision that certainly existed at `clusterTimeMs`; 0 if none did. */
+  /** The newest revision known to have existed at `clusterTimeMs`, or 0 if there is none. */
   revisionAt(clusterTimeMs: number): number {
     return this.#marks.findLast((mark) => mark.clusterTimeMs <= clusterTimeMs)?.revision ?? 0
   }
 
-  /** The oldest marked revision since which at most `bytes` were written. */
+  /** The oldest marked revision since which at most `bytes` have been written. */
   revisionWithin(bytes: number, historyBytes: number): number {
     const within = this.#marks.find((mark) => historyBytes - mark.historyBytes <= bytes)
     return (within ?? this.#marks.at(-1)!).revision

@@ -2,15 +2,18 @@ import { type KeyRange, prefixEnd } from '../../wire/range.ts'
 import { SortedIds } from '../sorted-ids.ts'
 import type { KeyIndex } from './key-index.ts'
 
-/** A shorter queue is cheap to scan. */
+/** Shorter queues are cheap to scan. */
 const MIN_KEYS = 32
-/** Bounds the memory of a queue, and the time to index it in one turn. */
+/** Bounds a queue's memory, and the time it takes to index it in one event loop turn. */
 const MAX_KEYS = 20_000
-/** Each write is compared with this many prefixes at most. Further queues are scanned. */
+/** Each write is compared against at most this many prefixes. Any further queues are scanned. */
 const MAX_QUEUES = 32
-/** Matches must be sorted by key. If there are more, a scan finds them in that order and can stop at its limit. */
+/**
+ * Matches must be sorted by key. Beyond this many, a scan is better: it finds them in that order and can stop at its
+ * limit.
+ */
 const MAX_MATCHES = 128
-/** A queue is dropped if nobody reads it during this many writes. */
+/** A queue is dropped if it goes unread for this many writes. */
 const MAX_IDLE_WRITES = 100_000
 
 const SLASH = 0x2f
@@ -18,15 +21,16 @@ const SLASH = 0x2f
 interface Queue {
   readonly from: Uint8Array
   readonly to: Uint8Array
-  /** The create revision of each key, followed by the 32 bits of its cell. */
+  /** For each key, its create revision in the high bits and its cell in the low 32 bits. */
   readonly ids: SortedIds
   size: number
   idleWrites: number
 }
 
 /**
- * The keys of long lock and election queues by create revision, so that a waiter finds its neighbors without a scan. A queue is
- * any prefix that ends in a slash, from when it is first read that way. This is a local cache: it never changes a result.
+ * Indexes the keys of long lock and election queues by create revision, so that a waiter finds its neighbors without
+ * a scan. Any prefix that ends in a slash becomes a queue when it is first read that way. This is a local cache: it
+ * never affects a result.
  */
 export class CreationOrder {
   readonly #index: KeyIndex
@@ -36,14 +40,17 @@ export class CreationOrder {
     this.#index = index
   }
 
-  /** The cells of a range's present keys that were created from `min` through `max`, in key order; undefined if it takes a scan. */
+  /**
+   * The cells of the existing keys in a range that were created from `min` through `max`, in key order. Undefined if
+   * a scan is needed.
+   */
   find(range: KeyRange, min: number, max: number): Uint32Array | undefined {
     const queue = this.#queueOf(range)
     if (queue === undefined) return undefined
     queue.idleWrites = 0
     const end = BigInt(max + 1) << 32n
     const found: number[] = []
-    // No cell is 0, so this skips no key of `min`.
+    // No cell is 0, so this does not skip any key created at `min`.
     for (const id of queue.ids.after(BigInt(min) << 32n)) {
       if (id >= end) break
       if (found.push(Number(BigInt.asUintN(32, id))) > MAX_MATCHES) return undefined
@@ -53,7 +60,7 @@ export class CreationOrder {
     return Uint32Array.from(keyed, ({ cell }) => cell)
   }
 
-  /** Call with 1 after a cell got its create revision, and with -1 before it loses it. */
+  /** Call with 1 after a cell gets its create revision, and with -1 before it loses it. */
   update(cell: number, change: 1 | -1): void {
     const { cells } = this.#index
     for (const queue of this.#queues) {

@@ -1,67 +1,72 @@
 import type { KeyIndex } from './key-index.ts'
 
-/** Lines are stored in pieces of this size, so that their memory can be freed piece by piece. */
+/** Records are stored in chunks of this size, so that their memory can be freed a chunk at a time. */
 const PIECE = 2 ** 14
 
-/** Line numbers are kept in 32 bits. 0 stands for no line. */
+/** A reference to a record is its number truncated to 32 bits. 0 means no record. */
 const WRAP = 2 ** 32
 
 interface Piece {
   readonly cells: Uint32Array
   readonly locations: Uint32Array
   readonly older: Uint32Array
-  /** The revision of each line's change, less that of the first line. 16 bits are enough unless revisions were skipped. */
+  /**
+   * The revision of each record's change, relative to `firstRevision`. 16 bits are enough unless revisions were
+   * skipped.
+   */
   revisions: Uint16Array | Float64Array
   readonly firstRevision: number
 }
 
-/** A change that was replaced by a newer one. */
+/** Describes a change that a newer one replaced. */
 export interface ReplacedChange {
   /** The key's cell. */
   readonly cell: number
-  /** The place of the replaced change; 0 if the key did not exist. */
+  /** The location of the replaced change, or 0 if the key did not exist. */
   readonly place: number
   /** The revision of the change that replaced it. */
   readonly revision: number
 }
 
 /**
- * A queue that records what each change since the compaction has replaced, one line for each change, in the order of revisions.
- * The lines of a key are linked from the newest to the oldest, so they lead to the state of the key at any readable revision.
- * After a compaction, the head of the queue tells which changes can be deleted.
+ * A queue with one record per change since the compaction, in revision order, that says what the change replaced. A
+ * key's records are linked from newest to oldest, so they lead to its state at any readable revision. After a
+ * compaction, the head of the queue shows which changes can be deleted.
+ *
+ * A record is identified by its `number`, which only grows, or by its `ref`, the low 32 bits of that number.
  */
 export class Replaced {
   #pieces: Piece[] = []
-  /** The number of the first line in `#pieces`, a multiple of PIECE. */
+  /** The number of the first record in `#chunks`, a multiple of CHUNK_SIZE. */
   #start: number
   #head: number
   #end: number
 
-  /** @param first the number of the first line */
+  /** @param first the number of the first record */
   constructor(first = 1) {
     this.#start = first - (first % PIECE)
     this.#head = this.#end = first
   }
 
-  /** The number of the oldest line. */
+  /** The number of the oldest record. */
   get head(): number {
     return this.#head
   }
 
-  /** The number of the next line. */
+  /** The number that the next record will get. */
   get end(): number {
     return this.#end
   }
 
   /**
-   * Notes what a change replaced.
+   * Records what a change replaced.
    *
-   * @param revision the change's; the last one's or a later one
-   * @param older the key's newest line, as `push` returned it; 0 if there is none
-   * @returns the line's number in 32 bits, for `older`
+   * @param revision the change's revision, which must not be lower than the previous one
+   * @param older the key's newest record, as returned by `push`, or 0 if it has none
+   * @returns a reference to the new record, to pass as `older` next time
    */
   push(cell: number, place: number, revision: number, older: number): number {
-    // Skips the number that stands for no line.
+    // Skip the number whose reference would be 0, which means no record.
     if (this.#end % WRAP === 0) this.#write(0, 0, revision, 0)
     this.#write(cell, place, revision, older)
     return (this.#end - 1) % WRAP
@@ -89,7 +94,10 @@ export class Replaced {
     this.#end++
   }
 
-  /** The full number of the first line whose change was made at or after a revision. If there is none yet, that of the next line. */
+  /**
+   * The number of the first record whose change was made at or after `revision`. If there is none yet, the number of
+   * the next record.
+   */
   first(revision: number): number {
     let low = this.#head
     let high = this.#end
@@ -101,20 +109,20 @@ export class Replaced {
     return this.after(low - 1)
   }
 
-  /** The full number of the line that comes `count` lines after another one. */
+  /** The number of the record that comes `count` records after the given one. */
   after(number: number, count = 1): number {
     const after = number + count
-    // The number that stands for no line is passed over.
+    // Skip the number whose reference would be 0.
     return after % WRAP < count ? after + 1 : after
   }
 
-  /** The number of lines from one on to the newest. */
+  /** How many records there are from the given one through the newest. */
   countFrom(number: number): number {
     const last = this.#end - 1
     return last - number + (Math.floor(last / WRAP) > Math.floor(number / WRAP) ? 0 : 1)
   }
 
-  /** A line by its full number, from `head` to below `end`. */
+  /** Returns a record by its number, which must be in [`head`, `end`). */
   record(number: number): ReplacedChange {
     const piece = this.#pieceOf(number)
     const at = number % PIECE
@@ -125,12 +133,12 @@ export class Replaced {
     }
   }
 
-  /** True if a line by its full number is the one that `push` returned as `line`. */
+  /** True if the record with this number is the one for which `push` returned `ref`. */
   isLine(number: number, line: number): boolean {
     return number % WRAP === line
   }
 
-  /** Removes the oldest line. */
+  /** Removes the oldest record. */
   shift(): void {
     this.#head++
     if (this.#head % PIECE > 0) return
@@ -138,40 +146,40 @@ export class Replaced {
     this.#start = this.#head
   }
 
-  /** The key's next older line; 0 if there is none any more. */
+  /** The same key's next older record, or 0 if there is none left. */
   older(line: number): number {
     const number = this.#numberOf(line)
     const older = this.#pieceOf(number).older[number % PIECE]!
     return older !== 0 && this.#numberOf(older) >= this.#head ? older : 0
   }
 
-  /** The revision of the change that a line is of. */
+  /** The revision of the change that added a record. */
   revision(line: number): number {
     return this.record(this.#numberOf(line)).revision
   }
 
-  /** The place of the change that was replaced; 0 if the key did not exist. */
+  /** The location of the replaced change, or 0 if the key did not exist. */
   place(line: number): number {
     const number = this.#numberOf(line)
     return this.#pieceOf(number).locations[number % PIECE]!
   }
 
-  /** The replaced change was moved. */
+  /** Records that the replaced change has moved. */
   setPlace(line: number, place: number): void {
     this.setPlaceAt(this.#numberOf(line), place)
   }
 
-  /** The same as `place` for a line by its full number. */
+  /** Like `location`, but takes the record's number. */
   placeAt(number: number): number {
     return this.#pieceOf(number).locations[number % PIECE]!
   }
 
-  /** The same as `setPlace` for a line by its full number. */
+  /** Like `setLocation`, but takes the record's number. */
   setPlaceAt(number: number, place: number): void {
     this.#pieceOf(number).locations[number % PIECE] = place
   }
 
-  /** The full number of a line, which is among the last 2^32. */
+  /** Converts a reference to a number. The record must be among the last 2^32. */
   #numberOf(line: number): number {
     return this.#end - (((this.#end % WRAP) - line + WRAP) % WRAP)
   }
@@ -181,19 +189,19 @@ export class Replaced {
   }
 }
 
-/** The most older changes of a key that one step looks at. */
+/** The maximum number of a key's older changes to visit in one step. */
 const STEP = 1000
 
-/** Finds the state of a key at a revision by going back from its newest change. */
+/** Finds a key's state at a revision by walking back from its newest change. */
 export class LookBack {
   readonly #index: KeyIndex
   readonly #replaced: Replaced
   readonly #cell: number
   #revision: number
-  /** The line that the search has come to; 0 at the beginning. */
+  /** The record that the search has reached, or 0 at the start. */
   #line = 0
 
-  /** @param cell the key's; 0 if the key is not known */
+  /** @param cell the key's cell, or 0 if the key is unknown */
   constructor({ index, replaced }: { index: KeyIndex; replaced: Replaced }, cell: number, revision: number) {
     this.#index = index
     this.#replaced = replaced
@@ -201,14 +209,14 @@ export class LookBack {
     this.#revision = revision
   }
 
-  /** Goes on to an older revision, from where the search is. */
+  /** Sets an older target revision. The search continues from where it is. */
   aim(revision: number): void {
     this.#revision = revision
   }
 
   /**
-   * Goes on for a short time. Returns the place of the change, 0 if there was no such key then, undefined if there is more
-   * to do.
+   * Does a bounded amount of work. Returns the location of the change, 0 if the key did not exist at the revision, or
+   * undefined if there is more to do.
    */
   step(): number | undefined {
     const { cells } = this.#index

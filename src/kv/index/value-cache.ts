@@ -1,24 +1,27 @@
 import type { KeyCells } from './key-cells.ts'
 
 const MOST_SLAB_BYTES = 2 ** 20
-/** A small cache has this many slabs, so that it forgets a little at a time. */
+/** A small cache still has this many slabs, so that it evicts only a little at a time. */
 const LEAST_SLABS = 8
-/** Longer values are not cached, in parts of a slab: to send one costs more than to read it. */
+/** Values larger than this fraction of a slab are not cached: sending one costs more than reading it. */
 const LARGE = 1 / 16
 
-/** Before each value: its cell and its length, with a mark if it was read since it was put there. */
+/**
+ * The header before each value: its cell and its length, with a flag that is set if the value was read since it was
+ * cached.
+ */
 const HEAD = 8
 const USED = 0x8000_0000
 
-/** Values lie at multiples of this many bytes. A slab has 2^17 of them at most. */
+/** Values are aligned to this many bytes. A slab has at most 2^17 units. */
 const UNIT = 8
 const SLAB_BITS = 17
 
-/** The size of the cache, and its hits and misses. */
+/** The cache's size, hits and misses. */
 export interface CacheUse {
-  /** Memory that it takes. */
+  /** The memory that it uses. */
   readonly bytes: number
-  /** Since the start. */
+  /** Counted since startup. */
   readonly hits: number
   readonly misses: number
 }
@@ -26,14 +29,14 @@ export interface CacheUse {
 interface Slab {
   readonly bytes: Uint8Array
   readonly words: Uint32Array
-  /** The place of the next value. */
+  /** The offset for the next value. */
   end: number
 }
 
 /**
- * Values in memory, each the present one of its key. The cache is a ring of slabs, which are filled one after the other.
- * When the ring is full, the oldest slab is used again. Values in it that were read meanwhile get a second chance, as in
- * the CLOCK algorithm: they stay.
+ * Caches the current values of keys in a ring of slabs, which are filled one after another. When the ring is full,
+ * the oldest slab is reused. Values in it that have been read in the meantime get a second chance and are kept, as in
+ * the CLOCK algorithm.
  */
 export class ValueCache {
   readonly #cells: KeyCells
@@ -44,7 +47,7 @@ export class ValueCache {
   #hits = 0
   #misses = 0
 
-  /** @param bytes the most memory that it may take */
+  /** @param bytes the maximum memory to use */
   constructor(cells: KeyCells, bytes: number) {
     this.#cells = cells
     this.#slabBytes = Math.floor(Math.min(MOST_SLAB_BYTES, bytes / LEAST_SLABS) / UNIT) * UNIT
@@ -56,7 +59,7 @@ export class ValueCache {
     return { bytes: this.#slabs.length * this.#slabBytes, hits: this.#hits, misses: this.#misses }
   }
 
-  /** The value of a key, not copied: good until the next `put`. Undefined if it is not here. */
+  /** A key's value, or undefined if it is not cached. The result is a view that is valid until the next `put`. */
   get(cell: number): Uint8Array | undefined {
     const address = this.#cells.cached(cell)
     if (address === 0) {
@@ -71,7 +74,7 @@ export class ValueCache {
     return new Uint8Array(bytes.buffer, start, this.#cells.valueLength(cell))
   }
 
-  /** Copies the value of a key, which is not here yet. */
+  /** Copies a key's value into the cache. It must not be cached already. */
   put(cell: number, value: Uint8Array): void {
     const size = HEAD + Math.ceil(value.length / UNIT) * UNIT
     if (size > this.#slabBytes * LARGE || value.length === 0) return
@@ -104,7 +107,9 @@ export class ValueCache {
     return slab
   }
 
-  /** Forgets all values of a slab, except for used ones of `most` bytes in all, which move to its beginning. */
+  /**
+   * Evicts all values from a slab, except for up to `maxKeptBytes` of those that were read, which move to its start.
+   */
   #clear(slab: Slab, most: number): void {
     const { words, bytes, end } = slab
     slab.end = 0
@@ -112,7 +117,7 @@ export class ValueCache {
       const cell = words[at / 4]!
       const mark = words[at / 4 + 1]!
       const size = HEAD + Math.ceil((mark & ~USED) / UNIT) * UNIT
-      // Its key may have another value by now, or its cell another key.
+      // The key may have a different value by now, or the cell may belong to a different key.
       if (this.#cells.cached(cell) === this.#address(at + HEAD)) {
         if (mark >= USED && slab.end + size <= most) {
           bytes.copyWithin(slab.end, at, at + size)

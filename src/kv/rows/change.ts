@@ -4,29 +4,32 @@ import type { RecordedLease } from '../../wire/revision-record.ts'
 import type { KeyEntry } from '../../wire/types.ts'
 import { SEAL_SIZE } from '../layout.ts'
 
-/** The numbers of a change. */
+/** The metadata of a change. */
 export interface ChangeNumbers {
   readonly revision: number
-  /** The revision that created the key; 0 if this change deletes it. */
+  /** The revision that created the key, or 0 if this change deletes it. */
   readonly createRevision: number
-  /** The number of changes since the key was created; 0 if this change deletes it. */
+  /** The number of puts since the key was created, or 0 if this change deletes it. */
   readonly version: number
-  /** The lease that the key got; 0n for none. */
+  /** The key's lease, or 0n for none. */
   readonly lease: bigint
-  /** The lease's time to live, so that a replay needs no lease that may have ended. Missing or 0 in changes of older releases. */
+  /**
+   * The lease's TTL, so that a replay does not depend on a lease that may have ended. Missing or 0 in changes written
+   * by older releases.
+   */
   readonly ttlMs?: number
-  /** True if the lease ends with its last key. */
+  /** True if the lease is removed along with its last key. */
   readonly isOwnLease?: boolean
 }
 
-/** One change of one key. */
+/** A single change to a single key. */
 export interface Change extends ChangeNumbers {
   readonly key: Buffer
   /** Undefined if the key was deleted. */
   readonly value: Buffer | undefined
 }
 
-/** The entry that a change made, not copied. That of a deletion has version 0 and no value. */
+/** The entry that a change produced, without copying its bytes. For a deletion, it has version 0 and no value. */
 export function entryOf({
   key,
   value = NO_BYTES,
@@ -38,15 +41,15 @@ export function entryOf({
   return { key, value, createRevision, modRevision: revision, version, lease }
 }
 
-/** The lease of a change; undefined if it has none, or did not record its time to live. */
+/** A change's lease, or undefined if it has none or did not record the TTL. */
 export function leaseOf({ lease: id, ttlMs, isOwnLease = false }: ChangeNumbers): RecordedLease | undefined {
   return ttlMs ? { id, ttlMs, isOwn: isOwnLease } : undefined
 }
 
-/** Tag of a change in its row. */
+/** The tag of a change within its row. */
 const CHANGE = 0x0a
 
-/** The size of a change's checksum with its tag, in bytes, and that of its lease. */
+/** The sizes of a change's checksum and lease id, including their tags, in bytes. */
 const CHECKSUM_SIZE = 5
 const LEASE_SIZE = 9
 
@@ -71,7 +74,7 @@ function leaseSize({ ttlMs, isOwnLease }: ChangeNumbers): number {
 }
 
 /**
- * Writes a change into its row, by hand, because every write passes here. Returns where it ends.
+ * Writes a change into its row, and returns the end offset. Hand-coded, because every write goes through here.
  *
  *     message Row {
  *       repeated Change changes = 1;  // in the order in which they were made
@@ -84,7 +87,7 @@ function leaseSize({ ttlMs, isOwnLease }: ChangeNumbers): number {
  *       uint64 create_revision = 2; uint64 version = 3;
  *       fixed64 lease = 7;     // absent if there is none
  *       uint64 ttl_ms = 8; bool is_own_lease = 9;
- *       fixed32 checksum = 4;  // the CRC32 of the fields 5 and 6, by which replicas compare their states
+ *       fixed32 checksum = 4;  // the CRC32 of fields 5 and 6, which replicas use to compare their states
  *       bytes value = 6;
  *     }
  */
@@ -123,12 +126,12 @@ export function writeChange(
   return at
 }
 
-/** Reads the checksum of the change of a key and a value that ends at `end`. */
+/** Reads the checksum of the change that ends at `end`, given its key and value. */
 export function checksumBefore(bytes: Buffer, end: number, key: Uint8Array, value: Uint8Array): number {
   return bytes.readUInt32LE(end - bytesFieldSize(key.length) - bytesFieldSize(value.length) - 4)
 }
 
-/** Writes a tag of one byte and a varint. Returns where they end. */
+/** Writes a one-byte tag and a varint. Returns the end offset. */
 function putField(bytes: Buffer, start: number, tag: number, value: number): number {
   let at = start
   bytes[at++] = tag
@@ -146,12 +149,12 @@ function putField(bytes: Buffer, start: number, tag: number, value: number): num
 }
 
 /**
- * Reads the changes of a row, one after the other. It shows the current one, without an object for each, because a start
- * reads millions.
+ * Reads the changes in a row sequentially. The reader itself exposes the current change instead of allocating an
+ * object for each, because startup reads millions of them.
  */
 export class RowReader implements Change {
   readonly #reader: Reader
-  /** The current change's position in the row, from 0; -1 before the first. */
+  /** The current change's zero-based position in the row, or -1 before the first. */
   position = -1
   revision = 0
   createRevision = 0
@@ -159,23 +162,23 @@ export class RowReader implements Change {
   lease = 0n
   ttlMs = 0
   isOwnLease = false
-  /** The checksum of key and value; 0 if the key was deleted. */
+  /** The checksum of the key and value, or 0 if the key was deleted. */
   checksum = 0
-  /** The bytes that the change takes in its row. */
+  /** The size of the change in its row, in bytes. */
   size = 0
-  /** The beginning of the key's field. That of the value follows it. */
+  /** The offset of the key field. The value field follows it. */
   #pairStart = 0
   #keyStart = 0
   #keyEnd = 0
   #valueStart = -1
   #valueEnd = 0
 
-  /** @param row may be sealed or not; its checksum is not looked at */
+  /** @param row may or may not be sealed; its checksum is not verified */
   constructor(row: Uint8Array) {
     this.#reader = new Reader(row)
   }
 
-  /** Goes on to the next change. Returns false at the end. Throws WireError if there is something else. */
+  /** Advances to the next change. Returns false at the end of the row. Throws WireError if the row is malformed. */
   next(): boolean {
     const reader = this.#reader
     if (reader.end - reader.position <= SEAL_SIZE) return false
@@ -218,22 +221,22 @@ export class RowReader implements Change {
     return this.#valueStart < 0
   }
 
-  /** The value's length in bytes; 0 if the key was deleted. */
+  /** The value's length in bytes, or 0 if the key was deleted. */
   get valueLength(): number {
     return this.#valueStart < 0 ? 0 : this.#valueEnd - this.#valueStart
   }
 
-  /** Computes the checksum of key and value from their bytes. Not if the key was deleted. */
+  /** Computes the checksum of the key and value from their bytes. Not valid for a deletion. */
   computeChecksum(): number {
     return crc32(this.#reader.buffer.subarray(this.#pairStart, this.#valueEnd))
   }
 
-  /** The key, not copied. */
+  /** The key, as a view. */
   get key(): Buffer {
     return this.#reader.buffer.subarray(this.#keyStart, this.#keyEnd)
   }
 
-  /** The value, not copied; undefined if the key was deleted. */
+  /** The value, as a view, or undefined if the key was deleted. */
   get value(): Buffer | undefined {
     if (this.isDeletion) return undefined
     return this.#reader.buffer.subarray(this.#valueStart, this.#valueEnd)

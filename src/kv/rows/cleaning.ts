@@ -9,15 +9,16 @@ import { MOST_CHANGES, type RowDirectory } from './row-directory.ts'
 import type { Rows } from './rows.ts'
 
 /**
- * Rows are cleaned until this part of their bytes is needed. A round first cleans rows of which at most `SPARSEST` is
- * needed, because that frees the most space for what has to be moved. If this is not enough, the next one goes further.
+ * Rows are cleaned until this fraction of their bytes is needed. A pass starts with rows of which at most
+ * `MIN_THRESHOLD` is needed, because they free the most space per byte moved. If that is not enough, the next pass
+ * raises the threshold.
  */
 const ENOUGH = 0.75
 const SPARSEST = 0.3
 const LEAST_SPARSE = 0.7
 const STEP = 0.1
 
-/** One step lets go of this many replaced changes, or looks at this many rows, or reads this many. */
+/** One step releases this many replaced changes, or checks this many rows, or reads this many rows. */
 const RELEASES = 2000
 const LOOKS = 10_000
 const READS = 8
@@ -30,36 +31,36 @@ interface Parts {
 }
 
 /**
- * Frees the space of changes that nobody can read any more. It goes round all rows, again and again. It deletes a row in
- * which nothing is needed. Where little is, it moves the rest to new rows first.
+ * Reclaims the space of changes that can no longer be read. It makes repeated passes over all rows, and deletes those
+ * in which nothing is needed. If little of a row is needed, it first moves that part to new rows.
  *
- * - Only changes replaced at or before the compaction go, and both are judged as of a written checkpoint. After a crash,
- *   the log is applied again from there.
- * - Rows are deleted in the same atomic write that has what was moved out of them.
- * - Only rows wholly at or before the compaction are touched. All later changes stay in the order of revisions.
- * - A deletion outlives its key in the index: it guards against older changes of the key, which may still be in rows.
- *   When there are too many of these guards, one round cleans every row that holds anything unneeded. After it, no
- *   such older change is left, and the guards go.
+ * - Only changes replaced at or before the compaction are removed, and both are judged as of a written checkpoint,
+ *   because after a crash the log is replayed from there.
+ * - A row is deleted in the same atomic write that stores whatever was moved out of it.
+ * - Only rows entirely at or before the compaction are touched, so all later changes stay in revision order.
+ * - A deletion outlives its key in the index as a tombstone, which masks older changes of the key that may still be
+ *   in rows. When there are too many tombstones, one pass cleans every row that holds anything unneeded. After that,
+ *   no such older change is left, and the tombstones are dropped.
  */
 export class Cleaning {
   readonly #parts: Parts
   readonly #rows: Rows
   readonly #new: NewRows
   readonly #tuning: KvTuning
-  /** As of the last written checkpoint: the end of `replaced`, the compaction, and the last row. */
+  /** As of the last written checkpoint: the end of `undoLog`, the compacted revision, and the last row. */
   #written: number
   #compactedRevision: number
   #lastRow: number
-  /** Slots of rows that the next checkpoint deletes, and of those that the one being written deletes. */
+  /** The slots of the rows that the next checkpoint will delete, and of those that the one being written deletes. */
   #leaving: number[] = []
   #left: number[] = []
   #isFrozen = false
-  /** The next slot of this round, and its last one. */
+  /** The next slot in this pass, and the slot at which the pass ends. */
   #next = 1
   #end: number
-  /** In a round that cleans everything, the newest revision whose guards can go after it. Otherwise 0. */
+  /** During a full pass, the newest revision whose tombstones can be dropped afterward. Otherwise 0. */
   #guardsUpTo = 0
-  /** Rows are cleaned in this round if no more than this part of their bytes is needed. */
+  /** In this pass, a row is cleaned if at most this fraction of its bytes is needed. */
   #sparse = SPARSEST
 
   constructor(parts: Parts, rows: Rows, newRows: NewRows, tuning: KvTuning) {
@@ -78,7 +79,7 @@ export class Cleaning {
     return this.#leaving.length > 0
   }
 
-  /** A checkpoint is frozen. Returns the deletions that belong to it. */
+  /** Called when a checkpoint is frozen. Returns the row deletions that belong to it. */
   freeze(): readonly StateChange[] {
     this.#isFrozen = true
     this.#left = this.#leaving
@@ -88,9 +89,9 @@ export class Cleaning {
   }
 
   /**
-   * The frozen checkpoint is written.
+   * Called once the frozen checkpoint has been written.
    *
-   * @param written the end of `replaced` as of this checkpoint
+   * @param written the end of `undoLog` as of this checkpoint
    * @param lastRow the last row as of this checkpoint
    */
   thaw(written: number, compactedRevision: number, lastRow: number): void {
@@ -106,18 +107,18 @@ export class Cleaning {
     this.#end = directory.end
     this.#sparse = directory.neededPart() >= ENOUGH ? SPARSEST : Math.min(LEAST_SPARSE, this.#sparse + STEP)
     const tooMany = directory.guards > Math.max(this.#tuning.maxTombstones, index.size)
-    // A row that is not wholly before the compaction begins after this revision.
+    // A row that is not entirely before the compaction starts after this revision.
     this.#guardsUpTo = tooMany ? Math.max(0, compactedRevision - MOST_CHANGES) : 0
   }
 
   /** Does about a millisecond of work. Returns whether there is more to do now. Throws DamagedDataError. */
   step(): boolean {
-    // What is moved now would be in no written checkpoint when the next round begins.
+    // Anything moved now would not be in a written checkpoint when the next pass starts.
     if (this.#isFrozen) return false
     return this.#release() || this.#goRound()
   }
 
-  /** Lets go of changes that were replaced at or before the compaction. Returns whether there may be more. */
+  /** Releases changes that were replaced at or before the compaction. Returns whether there may be more. */
   #release(): boolean {
     const { index, replaced, directory } = this.#parts
     const { cells } = index
@@ -175,7 +176,7 @@ export class Cleaning {
       const { key } = change
       const cell = index.find(key)
       const isGuard = directory.isGuard(place)
-      // Its key was created again, at or before the compaction. The newer change guards now.
+      // The key was recreated at or before the compaction, so the newer change now masks the older ones.
       if (isGuard && cell !== 0 && cells.replaced(cell) === 0) continue
       const moved = this.#new.move(key, change.value, change)
       directory.need(moved)
@@ -187,9 +188,9 @@ export class Cleaning {
   }
 
   /**
-   * A change was moved that is not the newest one of its key, but needed for reads of the past. Looks for its line from both
-   * ends: back from the key's newest line, which is short for a key that seldom changes, and from the oldest line of all,
-   * which is short for a key that changes all the time.
+   * Updates the undo record of a moved change that is not its key's newest, but is needed for historical reads.
+   * Searches from both ends: backward from the key's newest record, which is fast for a key that rarely changes, and
+   * forward from the oldest record overall, which is fast for a key that changes constantly.
    */
   #replacedMoved(newest: number, place: number, moved: number): void {
     const { replaced } = this.#parts
@@ -207,7 +208,7 @@ export class Cleaning {
     replaced.setPlace(line, moved)
   }
 
-  /** A round is over. If it cleaned everything, the guards before it have nothing left to guard against. */
+  /** Called at the end of a pass. After a full pass, the earlier tombstones have nothing left to mask. */
   #dismissGuards(): void {
     if (this.#guardsUpTo === 0) return
     const { directory } = this.#parts

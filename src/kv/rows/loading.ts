@@ -9,17 +9,18 @@ import type { StateReader } from '../types.ts'
 import { RowReader } from './change.ts'
 import { RowDirectory } from './row-directory.ts'
 
-/** After so many keys, other work gets a turn. */
+/** The number of keys to process before letting other work run. */
 const TURN_KEYS = 20_000
 
 /**
- * Reads all rows of a store and builds the index from them. Checks every row, that no change since the compaction is
- * missing, and that the present keys have the hash of the checkpoint.
+ * Reads all of a store's rows and builds the index from them. Verifies every row, that no change since the compaction
+ * is missing, and that the current keys match the checkpoint's hash.
  *
- * Moved rows are among the later ones, so changes do not come in the order of revisions. Of the changes up to the
- * compaction, the newest one of each key counts, wherever it is. Those after it were never moved.
+ * Rows of moved changes are interleaved with later ones, so changes do not arrive in revision order. Among the
+ * changes up to the compaction, each key's newest one wins, wherever it is. Changes after the compaction are never
+ * moved.
  *
- * Attaches the keys to their leases, which have none yet.
+ * Also attaches the keys to their leases, which must have no keys yet.
  *
  * Throws DamagedDataError.
  */
@@ -38,15 +39,18 @@ class Loading {
   readonly #meta: Meta
   /** The revision of the newest change after the compaction. */
   #revision: number
-  /** For each line of `replaced`, the revision of what was replaced if that is at or before the compaction, or else 0. */
+  /**
+   * For each record in `undoLog`, the revision of the replaced change if it is at or before the compaction, and
+   * otherwise 0.
+   */
   #bases = new Float64Array(1024)
-  /** The leases that the newest change of each key names, by cell. Those of older changes may be gone. */
+  /** The lease of each key's newest change, by cell. The leases of older changes may no longer exist. */
   readonly #leased = new Map<number, bigint>()
 
   constructor(meta: Meta, leases: Leases) {
     const { revision, compactedRevision, lastRow, lineage } = meta
     this.#meta = meta
-    // An empty store is at revision 1, but at 0 if an old version founded its cluster.
+    // An empty store is at revision 1, or at 0 if an older release created its cluster.
     this.#revision = Math.max(Math.min(1, revision), compactedRevision)
     this.contents = {
       index: new KeyIndex(),
@@ -78,7 +82,7 @@ class Loading {
     }
   }
 
-  /** A change up to the compaction. Only the newest one of each key is needed. */
+  /** Adds a change from at or before the compaction. Only each key's newest one is needed. */
   #addBase(change: RowReader, place: number): void {
     const { index, directory, replaced, compactedRevision } = this.contents
     const { cells } = index
@@ -91,7 +95,7 @@ class Loading {
       this.#adopt(cell, change, place)
       return
     }
-    // Later changes of the key are there already. It is what the first of them replaced.
+    // Later changes of the key are already loaded, so this is what the first of them replaced.
     let first = cells.replaced(cell)
     for (let older = first; older !== 0; older = replaced.older(older)) first = older
     if (change.revision < this.#bases[first]!) return
@@ -101,7 +105,7 @@ class Loading {
     directory.need(place)
   }
 
-  /** A change after the compaction. They come in their order. */
+  /** Adds a change from after the compaction. These arrive in order. */
   #addRecent(change: RowReader, place: number, storeKey: Uint8Array): void {
     const { index, replaced, directory, compactedRevision } = this.contents
     const { cells } = index
@@ -125,13 +129,13 @@ class Loading {
     this.#adopt(cell, change, place)
   }
 
-  /** The revision that the store may have reached without another change. */
+  /** The revision that the store may have reached without any further change. */
   get #settled(): number {
     const { lineage, mirroring } = this.#meta
     return lineage.settled(Math.max(this.#revision, mirroring.sparseUpTo))
   }
 
-  /** Makes a change the newest one of its key. */
+  /** Makes a change its key's newest. */
   #adopt(cell: number, change: RowReader, place: number): void {
     const { index, directory } = this.contents
     directory.need(place)
@@ -150,7 +154,7 @@ class Loading {
     directory.setPresent(place, false)
   }
 
-  /** Brings the index in its final form, and checks it. Yields now and then, for other work. */
+  /** Finalizes and verifies the index. Yields periodically, so that other work can run. */
   *finish(): Generator<void> {
     const { index, directory, hash, leases, compactedRevision } = this.contents
     const { cells } = index
@@ -168,7 +172,7 @@ class Loading {
       if (i % TURN_KEYS === 0) yield
     }
     if (hash.value !== keysHash) throw damaged(META_KEY, 'some keys are missing or unexpected')
-    // Nobody can read these keys any more. Their deletions stay on guard; see `Cleaning`.
+    // These keys can no longer be read. Their deletions remain as tombstones; see `Cleaner`.
     for (const cell of deleted) {
       directory.guard(cells.place(cell))
       index.remove(cell)
@@ -178,8 +182,8 @@ class Loading {
 }
 
 /**
- * A store without the record about it all must hold nothing else. Throws DamagedDataError if it does. Rows of a first
- * checkpoint that was never finished are gone: the store removes them when it is opened.
+ * Throws DamagedDataError if a store without a metadata record contains anything else. Rows from an unfinished first
+ * checkpoint are already gone, because the store removes them when it is opened.
  */
 export async function assertEmpty(reader: StateReader): Promise<void> {
   for (const prefix of [Prefix.Row, Prefix.Session, Prefix.Lease, Prefix.Event]) {

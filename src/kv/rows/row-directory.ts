@@ -1,39 +1,44 @@
-/** A row has at most so many changes: their positions take 4 bits of a place, and there is a bit for each in 16 bits. */
+/**
+ * The maximum number of changes in a row: a position takes 4 bits of a location, and each change has one bit in a
+ * 16-bit mask.
+ */
 export const MOST_CHANGES = 16
 
-/** The revision of a row that is about to go: it is after every other, so nothing looks at the row any more. */
+/**
+ * The revision of a row that is about to be deleted. It is later than any other, so the row is ignored from then on.
+ */
 const LEAVING = Infinity
 
-/** A row takes about this many bytes beside its changes: its key, its checksum, and what LevelDB adds. */
+/** The approximate size of a row apart from its changes, in bytes: its key, its checksum, and LevelDB's overhead. */
 export const ROW_BYTES = 28
 
-/** So many consecutive row numbers are counted together. */
+/** Sizes are summed in buckets of this many consecutive row numbers. */
 const STRETCH_ROWS = 32
 
-/** Sizes from this on are kept in KiB. The largest change fits in that way. */
+/** Sizes from this value up are stored in KiB, so that even the largest change fits. */
 const LARGE = 2 ** 15
 
-/** The use of the space of all rows, in bytes. */
+/** The space used by all rows, in bytes. */
 export interface RowSpace {
-  /** The present of all keys. */
+  /** The current values of all keys. */
   readonly liveBytes: number
-  /** Older changes, which are needed to read the past. */
+  /** Older changes that are needed for historical reads. */
   readonly historyBytes: number
-  /** Everything in the rows, with what nobody needs any more. */
+  /** Everything in the rows, including what is no longer needed. */
   readonly rowBytes: number
 }
 
 /**
- * All rows that are on disk or on their way there. For each change of a row it knows whether the change is still needed,
- * and whether it was the present one of its key at the last checkpoint.
+ * Tracks all rows that are on disk or about to be written. For each change in a row, it records whether the change is
+ * still needed, and whether it was live (its key's current change) at the last checkpoint.
  *
- * A row has two numbers. Its key in the store is a number that only grows. Its slot here is used again when the row has
- * gone, so that it fits into 28 bits. A change's place is the slot of its row and its position in there, in 32 bits. 0 is
- * no place.
+ * A row is identified in two ways. Its number, which is its key in the store, only grows. Its slot in this directory
+ * is reused once the row is deleted, so it fits in 28 bits. A change's location packs its row's slot and its position
+ * in the row into 32 bits. 0 means no location.
  */
 export class RowDirectory {
   #numbers = new Float64Array(64)
-  /** The newest revision in each row; 0 if the slot is free. */
+  /** The newest revision in each row, or 0 if the slot is free. */
   #revisions = new Float64Array(64)
   #sizes = new Uint8Array(64)
   #needed = new Uint16Array(64)
@@ -61,23 +66,23 @@ export class RowDirectory {
     return this.#end - 1 - this.#free.length
   }
 
-  /** The number of guards; see `guard`. */
+  /** The number of tombstones; see `markTombstone`. */
   get guards(): number {
     return this.#guardCount
   }
 
-  /** The space that the rows take. */
+  /** The space used by the rows. */
   get space(): RowSpace {
     const liveBytes = this.#liveBytes
     return { liveBytes, historyBytes: this.#neededBytes - liveBytes, rowBytes: this.#changes.bytes }
   }
 
-  /** The space that the rows between any two numbers take now. */
+  /** The space currently used by any range of row numbers. */
   ranges(): RowRanges {
     return this.#changes.ranges()
   }
 
-  /** Takes up a new row without changes. Returns its slot. */
+  /** Registers a new, empty row, and returns its slot. */
   add(number: number): number {
     const slot = this.#free.pop() ?? this.#end++
     if (slot === this.#numbers.length) this.#grow()
@@ -105,7 +110,7 @@ export class RowDirectory {
     this.#changes.grow(length * MOST_CHANGES)
   }
 
-  /** Takes up the next change of a row, with its size in bytes. Returns its place. */
+  /** Registers a row's next change with its size in bytes, and returns its location. */
   addChange(slot: number, revision: number, bytes: number, isDeletion = false): number {
     if (revision > this.#revisions[slot]!) this.#revisions[slot] = revision
     const position = this.#sizes[slot]!++
@@ -115,7 +120,7 @@ export class RowDirectory {
     return place
   }
 
-  /** True if the change at a place deleted its key. */
+  /** True if the change at a location deleted its key. */
   isDeletion(place: number): boolean {
     return (this.#deletions[place >>> 4]! & (1 << (place & 15))) !== 0
   }
@@ -133,7 +138,7 @@ export class RowDirectory {
     this.#needed[place >>> 4]! |= 1 << (place & 15)
   }
 
-  /** A change is not needed any more. */
+  /** Marks a change as no longer needed. */
   release(place: number): void {
     if (!this.isNeeded(place)) return
     this.#neededBytes -= this.#changes.of(place)
@@ -141,12 +146,11 @@ export class RowDirectory {
     this.#needed[place >>> 4]! &= ~(1 << (place & 15))
   }
 
-  /** True if a change is needed. */
   isNeeded(place: number): boolean {
     return (this.#needed[place >>> 4]! & (1 << (place & 15))) !== 0
   }
 
-  /** Notes whether a change is the present one of its key at the last checkpoint, or will be at the next. */
+  /** Records whether a change was its key's current one at the last checkpoint, or will be at the next. */
   setPresent(place: number, present: boolean): void {
     if (present === this.isPresent(place)) return
     if (this.isNeeded(place)) this.#liveBytes += present ? this.#changes.of(place) : -this.#changes.of(place)
@@ -160,8 +164,8 @@ export class RowDirectory {
   }
 
   /**
-   * Notes that a deletion guards: its key is forgotten, but rows may still hold older changes of it. Without the
-   * deletion, the next start would take them for the present.
+   * Marks a deletion as a tombstone: its key has left the index, but rows may still hold older changes of it. Without
+   * the deletion, the next startup would mistake those for current.
    */
   guard(place: number): void {
     this.#guards[place >>> 4]! |= 1 << (place & 15)
@@ -172,23 +176,23 @@ export class RowDirectory {
     return (this.#guards[place >>> 4]! & (1 << (place & 15))) !== 0
   }
 
-  /** True if all changes of a row are at or before a revision. False for a free slot and a row that is leaving. */
+  /** True if all of a row's changes are at or before a revision. False for a free slot or a retired row. */
   isUpTo(slot: number, revision: number): boolean {
     const newest = this.#revisions[slot]!
     return newest > 0 && newest <= revision
   }
 
-  /** The number of changes in a row that are needed. */
+  /** The number of needed changes in a row. */
   neededIn(slot: number): number {
     return bitsIn(this.#needed[slot]!)
   }
 
-  /** The part of the bytes of all changes that is needed, from 0 to 1. */
+  /** The fraction of all change bytes that is needed, from 0 to 1. */
   neededPart(): number {
     return this.#neededBytes / Math.max(1, this.#changes.bytes - this.size * ROW_BYTES)
   }
 
-  /** The same for the changes of one row. */
+  /** The same fraction for one row. */
   neededPartOf(slot: number): number {
     let needed = 0
     let all = 0
@@ -204,7 +208,7 @@ export class RowDirectory {
     return this.#sizes[slot]!
   }
 
-  /** The guards of a row are not needed any more. */
+  /** Releases a row's tombstones. */
   dismissGuards(slot: number): void {
     const guards = this.#guards[slot]!
     if (guards === 0) return
@@ -213,19 +217,21 @@ export class RowDirectory {
     this.#guards[slot] = 0
   }
 
-  /** Nothing of a row is needed any more. It stays until `remove`, because it is still in the store. */
+  /**
+   * Marks everything in a row as no longer needed. The row stays until `remove`, because it is still in the store.
+   */
   leave(slot: number): void {
     this.dismissGuards(slot)
     this.#releaseAll(slot, this.#needed[slot]!)
     this.#revisions[slot] = LEAVING
   }
 
-  /** Releases those changes of a row that have a bit. */
+  /** Releases the changes in a row whose bits are set. */
   #releaseAll(slot: number, bits: number): void {
     for (let i = 0; bits >>> i > 0; i++) if (bits & (1 << i)) this.release(slot * MOST_CHANGES + i)
   }
 
-  /** A row is not in the store any more. */
+  /** Frees the slot of a row that has been deleted from the store. */
   remove(slot: number): void {
     this.#revisions[slot] = 0
     const first = slot * MOST_CHANGES
@@ -233,7 +239,7 @@ export class RowDirectory {
     this.#free.push(slot)
   }
 
-  /** The present changes of all rows at the last checkpoint. */
+  /** The live changes in all rows as of the last checkpoint. */
   presentRows(): PresentRows {
     const pairs = new BigUint64Array(this.#end - 1)
     const words = new Uint32Array(pairs.buffer)
@@ -247,10 +253,10 @@ export class RowDirectory {
   }
 }
 
-/** The sizes of all changes, in 2 bytes each, and what they add up to for rows that lie beside each other in the store. */
+/** The sizes of all changes, at 2 bytes each, and their totals for rows that are adjacent in the store. */
 export class RowSizes {
   #sizes = new Uint16Array(0)
-  /** By the number of the stretch, which only grows: so they are in order. */
+  /** Keyed by bucket number. Those only grow, so insertion order is sorted order. */
   readonly #stretches = new Map<number, number>()
   #bytes = 0
 
@@ -259,31 +265,31 @@ export class RowSizes {
     return this.#bytes
   }
 
-  /** Makes room for the changes at so many places. */
+  /** Makes room for this many locations. */
   grow(places: number): void {
     const sizes = new Uint16Array(places)
     sizes.set(this.#sizes)
     this.#sizes = sizes
   }
 
-  /** Takes up a row without changes. */
+  /** Registers an empty row. */
   add(number: number): void {
     this.#count(number, ROW_BYTES)
   }
 
-  /** Takes up a change of a row. */
+  /** Registers a change in a row. */
   addChange(number: number, place: number, bytes: number): void {
     this.#sizes[place] = bytes < LARGE ? bytes : LARGE + Math.min(bytes >>> 10, LARGE - 1)
     this.#count(number, this.of(place))
   }
 
-  /** The size of a change: exact up to 32 KiB, and to a KiB beyond. */
+  /** The size of a change: exact up to 32 KiB, and rounded down to a KiB beyond that. */
   of(place: number): number {
     const size = this.#sizes[place]!
     return size < LARGE ? size : (size - LARGE) << 10
   }
 
-  /** Forgets a row, whose changes have the places from `from` to before `to`. */
+  /** Removes a row whose changes have the locations in [`from`, `to`). */
   remove(number: number, from: number, to: number): void {
     let bytes = ROW_BYTES
     for (let place = from; place < to; place++) bytes += this.of(place)
@@ -298,7 +304,7 @@ export class RowSizes {
     this.#bytes += bytes
   }
 
-  /** The space that the rows between any two numbers take now. */
+  /** The space currently used by any range of row numbers. */
   ranges(): RowRanges {
     const numbers = new Float64Array(this.#stretches.size)
     const sums = new Float64Array(this.#stretches.size + 1)
@@ -312,10 +318,10 @@ export class RowSizes {
   }
 }
 
-/** The bytes that the rows between two numbers took at one moment. Exact for multiples of 32. */
+/** A snapshot of the bytes used by any range of row numbers. Exact for multiples of 32. */
 export class RowRanges {
   readonly #stretches: Float64Array
-  /** The bytes of all stretches before each one. */
+  /** For each bucket, the total bytes of all buckets before it. */
   readonly #sums: Float64Array
 
   constructor(stretches: Float64Array, sums: Float64Array) {
@@ -323,23 +329,23 @@ export class RowRanges {
     this.#sums = sums
   }
 
-  /** After the number of the last row. */
+  /** A number above that of the last row. */
   get end(): number {
     return ((this.#stretches.at(-1) ?? -1) + 1) * STRETCH_ROWS
   }
 
-  /** The bytes of the rows from one number to before another. */
+  /** The bytes used by the rows with numbers in [`from`, `to`). */
   between(from: number, to: number): number {
     return this.#sums[this.#before(to)]! - this.#sums[this.#before(from)]!
   }
 
-  /** A number that halves a range; undefined if it is too short. */
+  /** A row number that splits a range in half, or undefined if the range is too short. */
   middle(from: number, to: number): number | undefined {
     const middle = Math.floor((from + to) / 2 / STRETCH_ROWS) * STRETCH_ROWS
     return middle > from ? middle : undefined
   }
 
-  /** The number of stretches before a row. */
+  /** The number of buckets before a row. */
   #before(number: number): number {
     let low = 0
     let high = this.#stretches.length
@@ -352,16 +358,19 @@ export class RowRanges {
   }
 }
 
-/** The changes of each row that are the present ones of their keys, at one moment. */
+/** A snapshot of which changes in each row are their keys' current ones. */
 export class PresentRows {
-  /** For each row in the order of numbers: the lower 16 bits of its number and its present changes, then the rest. */
+  /**
+   * Two words per row, sorted by row number: the low 16 bits of the number with the mask of live changes, then the
+   * rest of the number.
+   */
   readonly #words: Uint32Array
 
   constructor(words: Uint32Array) {
     this.#words = words
   }
 
-  /** A bit for each change of a row, that of the first one being the lowest. 0 for an unknown row. */
+  /** A mask with one bit per change in a row, starting at the lowest bit. 0 for an unknown row. */
   of(number: number): number {
     const words = this.#words
     let low = 0
@@ -377,7 +386,7 @@ export class PresentRows {
   }
 }
 
-/** The number of bits that are set in a number of 16 bits. */
+/** Counts the set bits in a 16-bit number. */
 export function bitsIn(bits: number): number {
   let count = bits - ((bits >>> 1) & 0x5555)
   count = (count & 0x3333) + ((count >>> 2) & 0x3333)

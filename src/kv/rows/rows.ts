@@ -6,12 +6,15 @@ import { RowReader } from './change.ts'
 import type { NewRows } from './new-rows.ts'
 import type { RowDirectory } from './row-directory.ts'
 
-/** Reads changes by their places, from new rows in memory and from rows in the store. */
+/** Reads changes by location, from new rows in memory and from rows in the store. */
 export class Rows {
   readonly #reader: StateReader
   readonly #directory: RowDirectory
   readonly #new: NewRows
-  /** The stored row whose value was read last. Keys that were written one after the other are often read like that, too. */
+  /**
+   * The stored row from which a value was last read. Keys that were written in sequence are often read in sequence
+   * too.
+   */
   #last: { readonly number: number; readonly row: Uint8Array; reader: RowReader } | undefined
 
   constructor(reader: StateReader, directory: RowDirectory, newRows: NewRows) {
@@ -20,7 +23,7 @@ export class Rows {
     this.#new = newRows
   }
 
-  /** Reads a row from its beginning. Throws DamagedDataError if it is missing or not what was written. */
+  /** Returns a reader at the start of a row. Throws DamagedDataError if the row is missing or damaged. */
   row(slot: number): RowReader {
     const number = this.#directory.number(slot)
     const row = this.numbered(number)
@@ -28,7 +31,7 @@ export class Rows {
     return row
   }
 
-  /** The same by the number that a row has in the store. Returns undefined if there is no such row. */
+  /** Like `row`, but takes the row's number in the store. Returns undefined if there is no such row. */
   numbered(number: number): RowReader | undefined {
     const row = this.#new.find(number)
     if (row !== undefined) return new RowReader(row)
@@ -40,8 +43,8 @@ export class Rows {
   }
 
   /**
-   * Reads the value that a change gave to its key, not copied. Checks nothing but the key and the value, which costs much
-   * less than to check the whole row. Throws DamagedDataError if they do not have `checksum`.
+   * Reads the value that a change set, as a view. Verifies only the key and value, which is much cheaper than
+   * verifying the whole row. Throws DamagedDataError if they do not match `checksum`.
    */
   value(place: number, checksum: number): Buffer {
     const number = this.#directory.number(place >>> 4)
@@ -67,7 +70,7 @@ export class Rows {
     return stored
   }
 
-  /** Reads the change at a place. Throws DamagedDataError, as `row` does. */
+  /** Reads the change at a location. Throws DamagedDataError, like `row`. */
   change(place: number): RowReader {
     return find(this.row(place >>> 4), place)
   }
