@@ -1,18 +1,21 @@
 import { fastKeys } from '../wire/fast-writes.ts'
 import type { Command } from '../wire/types.ts'
 
-/** A write whose answer is only that it is done. It must be durable before that, but not have its place in the log yet. */
+/**
+ * A write that returns no result. It must be durable before it is acknowledged, but need not be ordered in the log
+ * yet.
+ */
 export interface FastWrite {
   readonly session: number
   readonly sequence: number
-  /** The keys that it changes, as latin1 strings. They sort like the bytes. */
+  /** The keys that it modifies, as latin1 strings, which sort in byte order. */
   readonly keys: readonly string[]
   /** The encoded Command. */
   readonly data: Uint8Array
 }
 
 /**
- * Returns a command as a fast write. Undefined if it has to go the normal way.
+ * Interprets a command as a fast write. Returns undefined if it must take the normal path.
  *
  * @param data the encoded command
  */

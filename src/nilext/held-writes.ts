@@ -3,45 +3,46 @@ import { decodeCommand, readIdentity } from '../wire/command.ts'
 import type { HeldChanges, HeldRecord } from '../wire/fast-writes.ts'
 import { type FastWrite, fastWriteOf } from './fast-write.ts'
 
-/** The most writes that a node holds, and the most bytes of them. A vote carries them all. */
+/** The maximum number and total size of the writes that a node holds. A vote has to carry all of them. */
 const MAX_WRITES = 4096
 const MAX_BYTES = 1024 * 1024
 
-/** The most bytes of writes that a node returns to its leader at a time. */
+/** The maximum number of bytes of writes that a node forwards to its leader at a time. */
 const RETURNED_BYTES = 64 * 1024
 
 interface Held {
   readonly write: FastWrite
   readonly term: Term
-  /** The record on disk that has it; 0 while it has to be written. */
+  /** The on-disk record that contains it; 0 until it is written. */
   record: number
-  /** The time when it was taken, or last returned to the leader. */
+  /** When it was accepted, or last forwarded to the leader. */
   since: number
 }
 
 /**
- * The fast writes that a follower holds for its leader: the durability log of the paper.
+ * The fast writes that a follower holds for its leader: the paper's durability log.
  *
- * No two of them change the same key. So if two writes of one key are under way, a new leader cannot find both of them at
- * more than half of its voters, and need not know their order.
+ * No two of them modify the same key. So if two writes to one key are in flight, a new leader cannot find each of
+ * them on more than half of its voters, and does not need to know their order.
  *
- * A write is held until this node has applied it, or an entry of a later term than its own. The leader of that term has
- * brought back every write that may have been acknowledged. So one that it left out was not, and never can be.
+ * A write is held until this node applies it, or applies an entry from a later term. The leader of that term has
+ * recovered every write that may have been acknowledged, so any write it omitted was not acknowledged and never can
+ * be.
  */
 export class HeldWrites {
   readonly #writes = new Map<string, Held>()
   readonly #byKey = new Map<string, Held>()
   /** Writes that are not on disk yet. */
   #fresh: Held[] = []
-  /** The number of writes that are still held, by record. */
+  /** The number of writes still held, per record. */
   readonly #records = new Map<number, number>()
   #removed: number[] = []
   #lastRecord = 0
   #bytes = 0
-  /** No write that is held is of an earlier term. */
+  /** A lower bound on the terms of the held writes. */
   #oldestTerm: Term = Infinity
 
-  /** @param records those on disk, in order */
+  /** @param records the records on disk, in order */
   constructor(records: readonly HeldRecord[] = []) {
     for (const { id, writes } of records) {
       this.#lastRecord = id
@@ -55,28 +56,29 @@ export class HeldWrites {
     return this.#writes.size
   }
 
-  /** True if there is something to write to disk for which somebody waits. */
+  /** True if there are new writes waiting to be persisted. */
   get due(): boolean {
     return this.#fresh.length > 0
   }
 
   /**
-   * Takes a write for the leader of `term`. Returns false if another one of the same key is held, or too many are.
+   * Holds a write for the leader of `term`. Returns false if another write to the same key is held, or a limit is
+   * reached.
    *
-   * @param now the time, in milliseconds of any clock
+   * @param now the current time in milliseconds, from any clock
    */
   take(write: FastWrite, term: Term, now: number): boolean {
     const { data, keys } = write
     if (this.#writes.size >= MAX_WRITES || this.#bytes + data.length > MAX_BYTES) return false
     if (this.#writes.has(writeId(write)) || keys.some((key) => this.#byKey.has(key))) return false
-    // The request is a view of a whole frame.
+    // Copy the data, because it is a view into a whole frame.
     const held = { write: { ...write, data: new Uint8Array(data) }, term, record: 0, since: now }
     this.#add(held)
     this.#fresh.push(held)
     return true
   }
 
-  /** Returns the changes for the next write to disk. Undefined if there are none. */
+  /** Returns the changes for the next disk write, or undefined if there are none. */
   changes(): HeldChanges | undefined {
     const fresh = this.#fresh.filter((held) => this.#writes.get(writeId(held.write)) === held)
     const removed = this.#removed
@@ -89,17 +91,18 @@ export class HeldWrites {
     return { added: { id, writes: fresh.map(({ term, write }) => ({ term, command: write.data })) }, removed }
   }
 
-  /** The commands of all writes. They go with this node's vote. */
+  /** The commands of all held writes, to be sent with this node's vote. */
   commands(): readonly Uint8Array[] {
     return [...this.#writes.values()].map(({ write }) => write.data)
   }
 
-  /** This node has applied an entry. */
+  /** Called when this node has applied an entry. */
   applied(entry: LogEntry): void {
     if (this.#writes.size === 0) return
     if (entry.kind === EntryKind.Command) {
       const held = this.#writes.get(writeId(readIdentity(entry.data)))
-      // Another user's command may have the same numbers. It is refused.
+      // Another user's command may have the same session and sequence. Such a command is rejected, so compare the
+      // bytes.
       if (held !== undefined && Buffer.compare(held.write.data, entry.data) === 0) this.#drop(held)
     }
     if (entry.term <= this.#oldestTerm) return
@@ -108,8 +111,8 @@ export class HeldWrites {
   }
 
   /**
-   * Returns the writes that the leader has not appended for `ms` milliseconds, a few at a time. Perhaps their client has died
-   * before they reached it. They must be sent to it, or their keys would stay taken.
+   * Returns a batch of writes that the leader has not appended within `ms` milliseconds. Their client may have died
+   * before reaching the leader. They must be forwarded to it, or their keys would stay blocked.
    */
   overdue(now: number, ms: number): readonly Uint8Array[] {
     const returned: Uint8Array[] = []
@@ -123,7 +126,9 @@ export class HeldWrites {
     return returned
   }
 
-  /** A later write of the same key shows that an earlier one was dropped, although its record is still on disk. */
+  /**
+   * A later write to the same key implies that the earlier one was dropped, even though its record is still on disk.
+   */
   #restore(command: Uint8Array, term: Term, record: number): void {
     const write = fastWriteOf(decodeCommand(command), command)!
     for (const key of write.keys) {
@@ -154,7 +159,7 @@ export class HeldWrites {
   }
 }
 
-/** Identifies a write. The session is one of this cluster, and each of its writes has its own sequence. */
+/** Identifies a write. Sessions are unique within the cluster, and sequence numbers are unique within a session. */
 function writeId({ session, sequence }: Pick<FastWrite, 'session' | 'sequence'>): string {
   return `${session}/${sequence}`
 }

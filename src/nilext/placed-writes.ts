@@ -4,41 +4,42 @@ import type { FastWrite } from './fast-write.ts'
 interface Placed<Caller> {
   readonly index: LogIndex
   readonly keys: readonly string[]
-  /** The last entry before it that may end its session, or take its user's rights. */
+  /** The last preceding entry that may end its session or revoke its user's permissions. */
   readonly after: LogIndex
   readonly caller: Caller
 }
 
 /**
- * The fast writes in a leader's log that are not applied yet.
+ * The fast writes in a leader's log that have not been applied yet.
  *
- * Once such an entry is on its disk, the leader holds the write: a node that is elected with its vote has the entry, too. From
- * then on the client may count the write as done. So it must not be refused when it is applied, and whoever reads its keys
- * must wait for that.
+ * Once such an entry is on the leader's disk, the leader holds the write: any node elected with its vote has the
+ * entry too. From then on, the client may consider the write complete. So it must not be rejected when it is applied,
+ * and reads of its keys must wait until then.
  */
 export class PlacedWrites<Caller> {
-  /** In the order of the log, like those that are held. */
+  /** In log order, like `#held`. */
   #unwritten: Placed<Caller>[] = []
   #held: Placed<Caller>[] = []
-  /** The newest held write of each key. */
+  /** The newest held write for each key. */
   readonly #byKey = new Map<string, LogIndex>()
   #lastChange: LogIndex = 0
 
-  /** An entry that may end sessions or take rights is in the log. */
+  /** Records that an entry was appended that may end sessions or revoke permissions. */
   changesRules(index: LogIndex): void {
     this.#lastChange = index
   }
 
-  /** A fast write is in the log. */
+  /** Records that a fast write was appended. */
   placed(index: LogIndex, { keys }: FastWrite, caller: Caller): void {
     this.#unwritten.push({ index, keys, after: this.#lastChange, caller })
   }
 
   /**
-   * The log is on disk up to `upTo`. Calls `held` for each write that is held from now on. That needs the sessions and rights
-   * as they will be when it is applied. So a write with an entry before it that may change them, and is not applied, goes the normal way.
+   * Records that the log is on disk up to `upTo`, and calls `onHeld` for each newly held write. Holding a write
+   * requires knowing the sessions and permissions at the time it will be applied. So a write takes the normal path if
+   * it follows an unapplied entry that may change them.
    *
-   * @param isSafe true if the caller's session and rights stay until then
+   * @param isSafe returns true if the caller's session and permissions will still be valid then
    */
   written(
     upTo: LogIndex,
@@ -59,7 +60,7 @@ export class PlacedWrites<Caller> {
     this.#unwritten.splice(0, count)
   }
 
-  /** All entries up to `upTo` are applied. */
+  /** Records that all entries up to `upTo` have been applied. */
   applied(upTo: LogIndex): void {
     let count = 0
     for (const { index, keys } of this.#held) {
@@ -70,27 +71,27 @@ export class PlacedWrites<Caller> {
     this.#held.splice(0, count)
   }
 
-  /** True if there are writes that are not known to be on disk. */
+  /** True if some writes are not yet known to be on disk. */
   get waits(): boolean {
     return this.#unwritten.length > 0
   }
 
-  /** The number of writes that are held and not applied. */
+  /** The number of writes that are held but not yet applied. */
   get size(): number {
     return this.#held.length
   }
 
-  /** The newest held write; 0 if there is none. */
+  /** The index of the newest held write; 0 if there is none. */
   get newest(): LogIndex {
     return this.#held.at(-1)?.index ?? 0
   }
 
-  /** The newest held write of a key; 0 if there is none. */
+  /** The index of the newest held write to a key; 0 if there is none. */
   newestOf(key: string): LogIndex {
     return this.#byKey.get(key) ?? 0
   }
 
-  /** The newest held write of a key from `from` on and before `to`; 0 if there is none. */
+  /** The index of the newest held write to any key in [`from`, `to`); 0 if there is none. */
   newestIn(from: string, to: string | undefined): LogIndex {
     let newest = 0
     for (const [key, index] of this.#byKey)
@@ -98,7 +99,7 @@ export class PlacedWrites<Caller> {
     return newest
   }
 
-  /** This node no longer leads. */
+  /** Called when this node loses leadership. */
   clear(): void {
     this.#unwritten = []
     this.#held = []

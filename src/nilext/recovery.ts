@@ -5,14 +5,14 @@ import { encodeRecovery } from '../wire/fast-writes.ts'
 import { majorityOf } from '../raft/voting/quorum.ts'
 
 /**
- * The first entry of a leader's term. It brings back the fast writes that may have been acknowledged and that no log may
- * have: those that enough of its voters hold. Without any, it is a no-op.
+ * Builds the first entry of a leader's term. It recovers the fast writes that may have been acknowledged without
+ * reaching any surviving log: those held by enough of the leader's voters. If there are none, it is a no-op.
  *
- * Some of them may be in the log already. Sessions recognise those. No two of them change the same key, so they have no order
- * among themselves, and get one revision.
+ * Some may already be in the log; sessions deduplicate those. No two modify the same key, so they are unordered and
+ * share one revision.
  *
- * @param held the commands that each voter held when it voted: of exactly a majority
- * @param voters the number of all voters
+ * @param held the commands that each voter held when it voted, for exactly a majority of voters
+ * @param voters the total number of voters
  */
 export function firstEntry(held: readonly (readonly Uint8Array[])[], voters: number): Proposal {
   const holders = new Map<string, { readonly command: Uint8Array; count: number }>()
@@ -32,8 +32,8 @@ export function firstEntry(held: readonly (readonly Uint8Array[])[], voters: num
 }
 
 /**
- * Sorts commands of one session by their sequence. A later one may say that the client has the answers of those before it. After
- * that, they would not be applied.
+ * Sorts each session's commands by sequence number. A later command may acknowledge the responses to earlier ones,
+ * which would then no longer be applied.
  */
 function bySequence(commands: readonly Uint8Array[]): Uint8Array[] {
   const named = commands.map((command) => ({ command, ...readIdentity(command) }))
@@ -42,18 +42,19 @@ function bySequence(commands: readonly Uint8Array[]): Uint8Array[] {
 }
 
 /**
- * The number of nodes that must hold a fast write before it counts as done, the leader included: 3 of 3, 4 of 5, 6 of 7.
- * So among any majority, more than half hold it. That is what a new leader looks for (see `recoveryThreshold`).
+ * The number of nodes, including the leader, that must hold a fast write for it to complete: 3 of 3, 4 of 5, 6 of 7.
+ * More than half of any majority then holds it, which is what a new leader checks for (see `recoveryThreshold`).
  *
- * The rule is that of Ganesan and others, Exploiting Nil-Externality for Fast Replicated Storage, SOSP 2021.
+ * The rule is from Ganesan et al., Exploiting Nil-Externality for Fast Replicated Storage, SOSP 2021.
  */
 export function fastQuorum(voters: number): number {
   return voters - majorityOf(voters) + recoveryThreshold(voters)
 }
 
 /**
- * The number of nodes, out of the majority that elected a leader, that must hold a write so that it may be done already. It
- * is more than half of them. So of two writes of the same key, which no node holds at a time, only one can reach it.
+ * A write may have completed only if at least this many nodes in the majority that elected a leader hold it. That is
+ * more than half of them. No node holds two writes to the same key at once, so at most one of them can reach the
+ * threshold.
  */
 export function recoveryThreshold(voters: number): number {
   return Math.floor(majorityOf(voters) / 2) + 1
