@@ -6,12 +6,12 @@ import type { NodeId } from './types.ts'
 /**
  * A candidate (§3.4). An election has two rounds:
  *
- * 1. As `preCandidate`, the node asks if it would win, without entering a new term. So a node that was cut off does not
- * disturb the others when it returns (§9.6).
+ * 1. As `preCandidate`, the node checks whether it would win, without entering a new term. This keeps a partitioned
+ *    node from disrupting the cluster when it returns (§9.6).
  * 2. As `candidate`, it enters the new term and votes for itself. Its requests are sent only after that vote is on
- * disk.
+ *    disk.
  *
- * If the leader transfers its leadership, there is no first round, and the requests of the second say so (§3.10).
+ * A leadership transfer skips the first round, and flags the requests of the second accordingly (§3.10).
  */
 export class Candidate implements RoleBehaviour {
   readonly role: 'preCandidate' | 'candidate'
@@ -20,10 +20,10 @@ export class Candidate implements RoleBehaviour {
   readonly #preVotes = new Map<NodeId, boolean>()
   #electionTimeout: number
   #ticks = 0
-  /** The id of the write with this node's vote for itself; 0 before there is one. */
+  /** The id of the write containing this node's vote for itself; 0 until it votes. */
   #ownVote = 0
 
-  /** @param role a `successor` is a candidate in the leader's place */
+  /** @param role a `successor` is a candidate that is the target of a leadership transfer */
   constructor(state: RaftState, role: 'preCandidate' | 'candidate' | 'successor') {
     this.#state = state
     this.#byTransfer = role === 'successor'
@@ -35,7 +35,7 @@ export class Candidate implements RoleBehaviour {
     return 1
   }
 
-  /** Asks all peers. Returns the next role if this node can decide alone. */
+  /** Requests votes from all peers. Returns the next role if this node's own vote decides the result. */
   begin(): Transition {
     const { id, currentTerm, durability } = this.#state
     if (this.role === 'candidate') {
@@ -64,10 +64,10 @@ export class Candidate implements RoleBehaviour {
       case 'append':
       case 'heartbeat':
       case 'timeoutNow':
-        return 'follower' // another node leads this term
+        return 'follower' // another node is the leader of this term
       case 'preVoteReply': {
-        // A granted pre-vote carries the term that was asked for. If that is not the next term, the reply is from an
-        // earlier round.
+        // A granted pre-vote carries the requested term. If that is not the next term, the reply is from an earlier
+        // round.
         const ofThisRound = !message.granted || message.term === this.#state.currentTerm + 1
         return this.role === 'preCandidate' && ofThisRound
           ? this.#count(this.#preVotes, message.from, message.granted)
@@ -99,8 +99,8 @@ export class Candidate implements RoleBehaviour {
   }
 
   /**
-   * Asks every voter that has not answered, and repeats this with each heartbeat interval (§5.5). A request may have
-   * been lost. A node that still heard a leader does not answer, but may have lost that leader since.
+   * Sends a request to every voter that has not replied. This is repeated every heartbeat interval (§5.5): a request
+   * may have been lost, or ignored by a node that still had a live leader and has since lost it.
    */
   #ask(): void {
     const { id, log, currentTerm, peers, quorum } = this.#state
@@ -116,19 +116,19 @@ export class Candidate implements RoleBehaviour {
   }
 
   /**
-   * A vote is valid until its term ends (§3.4). So it still counts if the election timed out because of a slow disk and
-   * this node is already asking for pre-votes for the next term.
+   * A vote is valid until its term ends (§3.4). So it still counts if the election timed out because of a slow disk
+   * and this node is already requesting pre-votes for the next term.
    */
   #receiveVote({ from, granted, held }: RequestVoteReply): Transition {
     const { id, votes } = this.#state
     if (held !== undefined && !votes.has(from)) votes.held.set(from, held)
     if (this.role === 'candidate') return this.#count(votes, from, granted)
-    // Without a vote for itself in `votes`, this node was not a candidate in this term since it started, or has already
-    // led it.
+    // If `votes` lacks its own vote, this node has either not been a candidate in this term since it started, or has
+    // already been the term's leader.
     return votes.has(id) && this.#count(votes, from, granted) === 'leader' ? 'leader' : undefined
   }
 
-  /** Counts one vote per voter, however often it is repeated. The first one counts. */
+  /** Counts only the first vote from each voter, ignoring duplicates. */
   #count(votes: Map<NodeId, boolean>, voter: NodeId, granted: boolean): Transition {
     if (!votes.has(voter)) votes.set(voter, granted)
     switch (this.#state.quorum.vote(votes)) {

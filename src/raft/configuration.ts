@@ -1,56 +1,56 @@
 import type { LogIndex, NodeId } from './types.ts'
 
-/** The way to a member. The core only keeps it with the configuration, so that it cannot be lost. */
+/** How to reach a member. The core only stores this with the configuration, so that it cannot be lost. */
 export interface Contact {
   /**
-   * A random number, drawn when the member's data directory was made. A node with another one has another disk, so it is
-   * another member, even if it has the same id. 0 if it is not known.
+   * A random number generated when the member's data directory was created. A different number means a different
+   * disk, and therefore a different member, even if the id is the same. 0 if unknown.
    */
   readonly incarnation: number
-  /** The address of its port for nodes, as `host:port`. */
+  /** The peer address, as `host:port`. */
   readonly peerAddress: string
-  /** The address of its port for clients, as `host:port`. Empty if it is not known. */
+  /** The client address, as `host:port`. Empty if unknown. */
   readonly clientAddress: string
 }
 
 /**
- * The members of a cluster, as an entry of the log holds them. It is joint if it has outgoing voters. Then each decision
- * needs a majority of the voters and a majority of the outgoing ones (joint consensus, §4.3).
+ * A cluster's membership, as stored in a log entry. A configuration with outgoing voters is joint: every decision
+ * then needs both a majority of the voters and a majority of the outgoing voters (joint consensus, §4.3).
  */
 export interface Configuration {
   readonly voters: readonly NodeId[]
-  /** The voters of the configuration before, while this one is joint. Some of them may be in `voters`, too. */
+  /** In a joint configuration, the voters of the previous one. May overlap with `voters`. */
   readonly outgoing: readonly NodeId[]
-  /** They get all entries, but no decision waits for them (§4.2.1). None of them is a voter. */
+  /** Learners receive all entries but do not count toward a majority (§4.2.1). They never overlap with the voters. */
   readonly learners: readonly NodeId[]
   /** Outgoing voters that become learners when the joint configuration ends. */
   readonly learnersNext: readonly NodeId[]
-  /** True if the leader ends the joint configuration by itself, once it is committed. */
+  /** True if the leader automatically leaves the joint configuration once it is committed. */
   readonly autoLeave: boolean
   readonly contacts: ReadonlyMap<NodeId, Contact>
 }
 
-/** A configuration and the index of its entry in the log. The initial one has no entry, and index 0. */
+/** A configuration and the index of its log entry. The initial configuration has no entry and uses index 0. */
 export interface PlacedConfiguration {
   readonly index: LogIndex
   readonly configuration: Configuration
 }
 
-/** Turns configurations into the data of their entries, and back. `decode` throws if the data is none. */
+/** Converts between configurations and entry data. `decode` throws if the data is not a valid configuration. */
 export interface ConfigurationCodec {
   readonly encode: (configuration: Configuration) => Uint8Array
   readonly decode: (data: Uint8Array) => Configuration
 }
 
-/** One change of one member. `voter` and `learner` add the member if it is new. */
+/** A change to one member. `voter` and `learner` add the member if it is new. */
 export type MemberChange =
   | { readonly type: 'voter' | 'learner' | 'update'; readonly id: NodeId; readonly contact?: Contact }
   | { readonly type: 'remove'; readonly id: NodeId }
 
-/** The reason why a change of members is not possible. */
+/** The reason a membership change was refused. */
 export class Refusal {
   readonly reason: string
-  /** True if the same change may be possible soon. */
+  /** True if the same change may succeed when retried shortly. */
   readonly retryable: boolean
 
   constructor(reason: string, { retryable = false } = {}) {
@@ -59,12 +59,12 @@ export class Refusal {
   }
 }
 
-/** One change at a time (§4.1). */
+/** Only one change is allowed at a time (§4.1). */
 export const UNFINISHED: Refusal = Object.freeze(
   new Refusal('an earlier change of members has not ended yet', { retryable: true }),
 )
 
-/** A configuration that is not joint. */
+/** Creates a non-joint configuration. */
 export function configurationOf(
   voters: readonly NodeId[],
   learners: readonly NodeId[] = [],
@@ -73,12 +73,12 @@ export function configurationOf(
   return { voters, outgoing: [], learners, learnersNext: [], autoLeave: false, contacts }
 }
 
-/** True while the old voters must agree, too. */
+/** True while decisions also need a majority of the old voters. */
 export function isJoint({ outgoing }: Configuration): boolean {
   return outgoing.length > 0
 }
 
-/** All voters, outgoing voters and learners, each once. */
+/** All voters, outgoing voters and learners, without duplicates. */
 export function membersOf({
   voters,
   outgoing,
@@ -88,8 +88,8 @@ export function membersOf({
 }
 
 /**
- * The configuration that the changes lead to. It is joint if more than one voter changes: majorities of the old and of
- * the new voters might otherwise have no voter in common, and decide differently (§4.2, Figure 4.3).
+ * Returns the configuration that results from the changes. It is joint if more than one voter changes, because the
+ * old and new majorities might otherwise be disjoint and make conflicting decisions (§4.2, Figure 4.3).
  */
 export function changed(
   configuration: Configuration,
@@ -100,7 +100,7 @@ export function changed(
   return differing > 1 ? enterJoint(configuration, changes, true) : changeSimply(configuration, changes)
 }
 
-/** Changes one voter at most, and any number of learners (§4.2). */
+/** Changes at most one voter, and any number of learners (§4.2). */
 export function changeSimply(
   configuration: Configuration,
   changes: readonly MemberChange[],
@@ -112,7 +112,7 @@ export function changeSimply(
   return permitted(configuration, next)
 }
 
-/** Begins any number of changes at once: from now on, the old voters and the new ones must agree (§4.3). */
+/** Starts any number of changes atomically. From then on, both the old and the new voters must agree (§4.3). */
 export function enterJoint(
   configuration: Configuration,
   changes: readonly MemberChange[],
@@ -127,7 +127,7 @@ export function enterJoint(
   )
 }
 
-/** Ends a joint configuration: the new voters decide alone (§4.3). */
+/** Leaves a joint configuration, so that only the new voters decide (§4.3). */
 export function leaveJoint(configuration: Configuration): Configuration | Refusal {
   if (!isJoint(configuration)) return new Refusal('the configuration is not joint')
   const { voters, learners, learnersNext, contacts } = configuration
@@ -135,8 +135,8 @@ export function leaveJoint(configuration: Configuration): Configuration | Refusa
 }
 
 /**
- * Returns `next` unless it breaks a rule. A voter must not change its disk: the new disk lacks the votes and entries that
- * the old one has promised to keep. As a learner it promises nothing.
+ * Returns `next` if it is valid. A voter must not change disks, because the new disk lacks the votes and entries that
+ * the old one promised to keep. A learner makes no such promises.
  */
 function permitted(configuration: Configuration, next: Configuration): Configuration | Refusal {
   if (next.voters.length === 0) return new Refusal('no voter would be left')
@@ -148,7 +148,7 @@ function permitted(configuration: Configuration, next: Configuration): Configura
   return new Refusal(`${renewed} has a new disk: make it a learner first, in a separate change`)
 }
 
-/** Makes the changes, one after the other. A change that changes nothing is allowed. */
+/** Applies the changes in order. No-op changes are allowed. */
 function applied(configuration: Configuration, changes: readonly MemberChange[]): Configuration {
   const voters = new Set(configuration.voters)
   const learners = new Set(configuration.learners)
@@ -158,7 +158,7 @@ function applied(configuration: Configuration, changes: readonly MemberChange[])
     const { type, id } = change
     if (type !== 'remove' && change.contact !== undefined) contacts.set(id, change.contact)
     if (type === 'update') continue
-    // A node that still votes for the old configuration cannot be a learner before that ends.
+    // A node that is still a voter in the old configuration cannot become a learner until that configuration ends.
     const asLearner = configuration.outgoing.includes(id) ? learnersNext : learners
     const group = type === 'voter' ? voters : type === 'learner' ? asLearner : undefined
     for (const other of [voters, learners, learnersNext]) if (other !== group) other.delete(id)
@@ -173,7 +173,7 @@ function applied(configuration: Configuration, changes: readonly MemberChange[])
   })
 }
 
-/** Drops the contacts of nodes that are no members. */
+/** Drops the contacts of non-members. */
 function withKnownContacts(configuration: Configuration): Configuration {
   const members = membersOf(configuration)
   const contacts = [...configuration.contacts].filter(([id]) => members.includes(id))

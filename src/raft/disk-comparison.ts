@@ -1,30 +1,30 @@
 /**
- * After this many election time-outs without a finished write, a leader steps down, no matter how fast the others are.
+ * A leader steps down after this many election timeouts without a completed write, however slow the other nodes are.
  */
 const PATIENCE = 16
 
 /**
- * Decides if the followers would be better off without this leader's disk. Clients get no answer before an entry is on
- * the leader's own disk, but heartbeats do not wait for the disk. So a leader with a slow or hanging disk would
- * otherwise lead for ever.
+ * Decides whether a leader should step down because of its disk. Clients get no response until an entry is on the
+ * leader's own disk, but heartbeats do not wait for the disk. Without this check, a leader with a slow or hung disk
+ * would stay leader forever.
  *
- * "Slow" means slower than the others. If all disks are slow, an election would only make things worse. Time counts as
- * lost when the others have already committed an entry without the leader (§10.2.1) and its disk needs more than three
- * times as long as they did. Electing a successor costs about two election time-outs. So the leader steps down when it
- * has lost that much time, in one write or in several slow ones in a row.
+ * "Slow" means slower than the other nodes: if all disks are slow, an election would only make things worse. Time
+ * counts as lost when the others have already committed an entry without the leader (§10.2.1) and its disk takes more
+ * than three times as long as they did. Electing a successor costs about two election timeouts, so the leader steps
+ * down once it has lost that much time, in one write or in several consecutive slow ones.
  *
- * Time is counted in ticks, which stand still while the process is paused. So a pause is not taken for a slow disk.
+ * Time is measured in ticks, which stop while the process is paused, so a pause is not mistaken for a slow disk.
  */
 export class DiskComparison {
   readonly #electionTicks: number
-  /** The number of ticks since the disk began the current write. */
+  /** Ticks since the current write started. */
   #ticks = 0
-  /** The value of `#ticks` when the others had committed; undefined if they have not. */
+  /** The value of `#ticks` when the other nodes committed; undefined if they have not yet. */
   #othersTook: number | undefined
-  /** The ticks lost in consecutive slow writes. A normal write resets it. */
+  /** Ticks lost in consecutive slow writes. Reset by a normal write. */
   #lost = 0
 
-  /** @param electionTicks the election time-out, in ticks */
+  /** @param electionTicks the election timeout, in ticks */
   constructor(electionTicks: number) {
     this.#electionTicks = electionTicks
   }
@@ -46,7 +46,7 @@ export class DiskComparison {
     return this.#lost + this.#late >= 2 * limit || this.#ticks >= PATIENCE * limit
   }
 
-  /** A write has finished. */
+  /** Called when a write completes. */
   persisted(): void {
     const late = this.#late
     this.#lost = late >= this.#electionTicks / 2 ? this.#lost + late : 0

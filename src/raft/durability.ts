@@ -2,11 +2,11 @@ import { assert } from './assert.ts'
 import type { LogIndex } from './types.ts'
 
 /**
- * Tracks the part of this node's log that is on its disk. The driver reports the id of each write that is durable. Some
- * of its entries may have been replaced since, so this class decides which entries the write still covers.
+ * Tracks how much of this node's log is on disk. The driver reports the id of each durable write. Some of its entries
+ * may have been replaced in the meantime, so this class works out which entries the write still covers.
  */
 export class Durability {
-  /** Every entry up to here is on disk, exactly as in the current log. */
+  /** Every entry up to this index is on disk, exactly as in the current log. */
   persistedIndex: LogIndex
   #lastWriteId = 0
   #persistedWriteId = 0
@@ -32,20 +32,22 @@ export class Durability {
     return writeId <= this.#persistedWriteId
   }
 
-  /** Returns the id for the next write. Once that is durable, the log is on disk up to `upTo`. */
+  /** Registers a write and returns its id. Once it is durable, the log is on disk up to `upTo`. */
   handOut(upTo: LogIndex): number {
     this.#lastWriteId++
     this.#waiting.push({ id: this.#lastWriteId, upTo })
     return this.#lastWriteId
   }
 
-  /** The entries from `from` on are being replaced, so no earlier write covers those indexes any longer. */
+  /**
+   * Records that the entries from `from` onward are being replaced, so earlier writes no longer cover those indexes.
+   */
   truncated(from: LogIndex): void {
     this.persistedIndex = Math.min(this.persistedIndex, from - 1)
     for (const write of this.#waiting) write.upTo = Math.min(write.upTo, from - 1)
   }
 
-  /** This write and all earlier ones are durable. */
+  /** Records that this write and all earlier ones are durable. */
   persisted(writeId: number): void {
     assert(
       writeId > this.#persistedWriteId && writeId <= this.#lastWriteId,

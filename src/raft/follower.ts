@@ -5,28 +5,31 @@ import type { RoleBehaviour, Transition } from './role.ts'
 import type { AppendEntries, Heartbeat, Message } from './messages.ts'
 import type { LogIndex, LogPosition, NodeId } from './types.ts'
 
-/** A follower (§3.4). It accepts entries from the leader, and starts an election if it hears from none for too long. */
+/**
+ * A follower (§3.4). It accepts entries from the leader, and starts an election if there is no leader contact for too
+ * long.
+ */
 export class Follower implements RoleBehaviour {
   readonly role = 'follower'
   readonly reads: FollowerReads
   readonly #state: RaftState
   #ticksSinceLeader = 0
   #electionTimeout: number
-  /** True if this node has voted for a candidate and has heard from no leader since. */
+  /** True if this node has voted for a candidate and has had no contact with a leader since. */
   #voted = false
   /** The last entry known to match the log of this term's leader. */
   #matchIndex: LogIndex = 0
-  /** The highest commitIndex heard of in this term. It may be beyond `#matchIndex`. */
+  /** The highest commitIndex received in this term. It may exceed `#matchIndex`. */
   #leaderCommit: LogIndex = 0
 
-  /** @param firstTimeout ticks to wait for the first message of a leader; by default an election time-out */
+  /** @param firstTimeout ticks to wait for the first message from a leader. Default: an election timeout */
   constructor(state: RaftState, firstTimeout = state.drawElectionTimeout()) {
     this.#state = state
     this.reads = new FollowerReads(state)
     this.#electionTimeout = firstTimeout
   }
 
-  /** Until the leader has missed a heartbeat. */
+  /** The ticks until a heartbeat from the leader counts as missed. */
   get quietTicks(): number {
     const { leader, options } = this.#state
     const missedAt = Math.min(2 * options.heartbeatTicks, options.electionTicks)
@@ -36,11 +39,11 @@ export class Follower implements RoleBehaviour {
   tick(): Transition {
     const { durability } = this.#state
     this.reads.tick()
-    // The candidate cannot receive this vote, and so cannot win by it, before it is on disk.
+    // This vote is not sent until it is on disk, so the candidate cannot win with it before then.
     if (this.#voted && durability.busy) this.#ticksSinceLeader = 0
     else this.#ticksSinceLeader++
-    // While its disk is busy, this node lets others campaign first. Its vote for itself would have to wait for the disk
-    // as well.
+    // While its disk is busy, this node lets others campaign first, since its own vote would also have to wait for
+    // the disk.
     const due = this.#ticksSinceLeader >= this.#electionTimeout && !durability.busy
     if (due) this.#state.transferring = undefined
     return due && this.#state.mayLead ? 'preCandidate' : undefined
@@ -81,7 +84,7 @@ export class Follower implements RoleBehaviour {
   }
 
   awaitsOwnVote(): boolean {
-    // A node that was elected by this vote would have been heard from within a heartbeat interval.
+    // A node elected by this vote would have made contact within a heartbeat interval.
     const { durability, options } = this.#state
     return this.#voted && (durability.busy || this.#ticksSinceLeader < options.heartbeatTicks)
   }
@@ -92,8 +95,8 @@ export class Follower implements RoleBehaviour {
   }
 
   /**
-   * Commit rule (Figure 3.1, step 5): follow the leader's commitIndex, but only as far as this log is known to match that
-   * leader's. It may differ after that.
+   * Commit rule (Figure 3.1, step 5): adopt the leader's commitIndex, but only as far as this log is known to match
+   * the leader's. The logs may diverge after that.
    */
   learnCommit(leaderCommit: LogIndex): void {
     if (leaderCommit > this.#leaderCommit) this.#leaderCommit = leaderCommit
@@ -101,11 +104,11 @@ export class Follower implements RoleBehaviour {
   }
 
   /**
-   * If the link to the leader breaks, the leader has probably died, and the other nodes notice it at the same time. So
-   * this node does not wait for the rest of its election time-out. From now on it grants pre-votes, and it campaigns
-   * when its turn comes. Turns are in the order of ids, one heartbeat interval apart, because two candidates at once
-   * would split the vote. They begin when this node may vote, which the leader's lease can delay (§6.4.1). If the leader
-   * is alive, its next message cancels this, and nodes that still hear it grant no pre-vote (§4.2.3, §9.6).
+   * If the connection to the leader is lost, the leader has probably died, and the other nodes notice at the same
+   * time. So this node does not wait out its election timeout: it starts granting pre-votes, and campaigns when its
+   * turn comes. Turns go in id order, one heartbeat interval apart, because two concurrent candidates would split the
+   * vote. They start once this node may vote, which the leader's lease can delay (§6.4.1). If the leader is alive,
+   * its next message cancels this, and nodes still in contact with it grant no pre-votes (§4.2.3, §9.6).
    */
   linkLost(peer: NodeId): void {
     if (peer !== this.#state.leader) return
@@ -119,8 +122,8 @@ export class Follower implements RoleBehaviour {
   }
 
   /**
-   * Part of a message from the leader has arrived. That resets the election timer (§3.4), although its content must
-   * wait.
+   * Part of a message from the leader has arrived. This resets the election timer (§3.4), even though the message
+   * cannot be processed yet.
    */
   peerLives(peer: NodeId): void {
     if (peer === this.#state.leader) this.resetElectionTimer()
@@ -131,12 +134,15 @@ export class Follower implements RoleBehaviour {
     this.#electionTimeout = this.#state.drawElectionTimeout()
   }
 
-  /** Gives other nodes time for an election before this one campaigns. */
+  /** Gives other nodes time to hold an election before this one campaigns. */
   waitLonger(): void {
     this.#electionTimeout += 2 * this.#state.options.electionTicks
   }
 
-  /** The current leader's snapshot has arrived or was not needed. Tells the leader how far the logs agree. */
+  /**
+   * Called when the current leader's snapshot has arrived or was not needed. Reports to the leader how far the logs
+   * match.
+   */
   gotSnapshotFrom(leader: NodeId): void {
     this.#hearFrom(leader)
     this.#acknowledge(leader, this.#state.commitIndex)
@@ -149,11 +155,11 @@ export class Follower implements RoleBehaviour {
   }
 
   /**
-   * Tells the leader that the log matches its own up to `matchIndex`. Sent only after these entries are on disk (§3.8).
+   * Reports to the leader that the logs match up to `matchIndex`. Sent only after those entries are on disk (§3.8).
    */
   #acknowledge(to: NodeId, matchIndex: LogIndex): void {
     const { id, currentTerm } = this.#state
-    // Written out instead of using a spread. V8 needs a microsecond for each property that follows a spread.
+    // Spelled out instead of using a spread: V8 takes a microsecond for each property that follows one.
     this.#state.output.sendAfterWrite({
       type: 'appendReply',
       from: id,
@@ -167,8 +173,7 @@ export class Follower implements RoleBehaviour {
   }
 
   /**
-   * AppendEntries, receiver implementation, steps 2 to 5 (Figure 3.1). Step 1, comparing the terms, has been done
-   * already.
+   * AppendEntries, receiver implementation, steps 2 to 5 (Figure 3.1). Step 1, the term check, has already been done.
    */
   #append(message: AppendEntries): void {
     const { log, currentTerm, id } = this.#state
@@ -178,7 +183,7 @@ export class Follower implements RoleBehaviour {
       this.#acknowledge(from, this.#state.commitIndex)
       return
     }
-    // Consistency check (§3.5): reject the entries unless this log has the entry before them, with the same term.
+    // Consistency check (§3.5): reject the entries unless this log contains the preceding entry with the same term.
     if (log.termAt(prevLogIndex) !== prevLogTerm) {
       const conflictIndex = log.lastIndexOfTermAtMost(prevLogTerm, prevLogIndex)
       const conflictTerm = log.termAt(conflictIndex) ?? 0
@@ -195,7 +200,7 @@ export class Follower implements RoleBehaviour {
     this.#checkChecksum(message)
 
     // Conflict rule (Figure 3.1, step 3): delete an existing entry, and all that follow it, only if its term differs
-    // from the new entry's. Matching entries stay. The message may be an old one, and the entries after it may already
+    // from the new entry's. Matching entries are kept, because the message may be stale and later entries may already
     // be acknowledged.
     const fresh = entries.findIndex((entry) => log.termAt(entry.index) !== entry.term)
     if (fresh !== -1) this.#state.replaceAfter(predecessor(message, fresh), entries.slice(fresh))
@@ -207,8 +212,8 @@ export class Follower implements RoleBehaviour {
   }
 
   /**
-   * Entries with the same index and term have identical logs before them (log matching, §3.5). Different bytes mean
-   * that a disk returned wrong data.
+   * Entries with the same index and term are preceded by identical logs (log matching, §3.5). A checksum mismatch
+   * means that a disk returned corrupt data.
    */
   #checkChecksum({ from, prevLogIndex, prevChecksum }: AppendEntries): void {
     const own = this.#state.log.positionAt(prevLogIndex)
@@ -229,7 +234,7 @@ export class Follower implements RoleBehaviour {
   }
 }
 
-/** The position before the entry at `position` in the message. */
+/** The log position preceding the message's entry at `offset`. */
 function predecessor(message: AppendEntries, position: number): LogPosition {
   if (position > 0) return message.entries[position - 1]!
   return { index: message.prevLogIndex, term: message.prevLogTerm, checksum: message.prevChecksum }

@@ -7,23 +7,26 @@ interface Envelope {
   readonly term: Term
 }
 
-/** RequestVote (Figure 3.1). As `preVote`, it only asks if the vote would be granted (§9.6). */
+/** RequestVote (Figure 3.1). A `preVote` only checks whether the vote would be granted (§9.6). */
 export interface RequestVote extends Envelope {
   readonly type: 'preVote' | 'vote'
   readonly lastLogIndex: LogIndex
   readonly lastLogTerm: Term
-  /** The leader itself has asked for this election (§3.10). Nodes answer although they hear that leader. */
+  /** The leader itself requested this election (§3.10), so nodes reply even while in contact with it. */
   readonly transfer?: true
 }
 
 export interface RequestVoteReply extends Envelope {
   readonly type: 'preVoteReply' | 'voteReply'
   readonly granted: boolean
-  /** With a vote: the writes that the voter holds outside of its log (see `HeldWrites`). Absent: none. */
+  /**
+   * With a granted vote, the writes that the voter holds outside its log (see `HeldWrites`). Absent if there are
+   * none.
+   */
   readonly held?: readonly Uint8Array[]
 }
 
-/** AppendEntries (Figure 3.1). Without entries, it only checks that the logs agree. */
+/** AppendEntries (Figure 3.1). With no entries, it only checks that the logs match. */
 export interface AppendEntries extends Envelope {
   readonly type: 'append'
   readonly prevLogIndex: LogIndex
@@ -43,36 +46,39 @@ export interface AppendEntriesReply extends Envelope {
   readonly conflictTerm: Term
 }
 
-/** Shows that the leader is alive, and asks who still follows it (§6.4). Answered without waiting for the disk. */
+/**
+ * Shows that the leader is alive, and checks which nodes still follow it (§6.4). The reply does not wait for the
+ * disk.
+ */
 export interface Heartbeat extends Envelope {
   readonly type: 'heartbeat'
   /** Never beyond the last entry that the follower is known to have. */
   readonly leaderCommit: LogIndex
-  /** The newest round of reads that needs to be confirmed by a majority. */
+  /** The newest read round that needs confirmation from a majority. */
   readonly readContext: number
-  /** The leader's clock, if it asks the receiver to vote for nobody for an election time-out (§6.4.1). */
+  /** The leader's current time, if it wants the receiver to abstain from voting for an election timeout (§6.4.1). */
   readonly leaseFrom?: number
-  /** It only tells of a commit, and needs no reply. */
+  /** The heartbeat only carries a new commit index, and needs no reply. */
   readonly isNews?: true
 }
 
 export interface HeartbeatReply extends Envelope {
   readonly type: 'heartbeatReply'
   readonly readContext: number
-  /** The sender votes for nobody until this time of the leader's clock. Absent: it promises nothing. */
+  /** The sender will not vote until this time on the leader's clock. Absent if it makes no promise. */
   readonly leaseUntil?: number
-  /** Not part of the algorithm: the number of bytes left on the sender's disk, while it is low on space. */
+  /** Not part of Raft: the free bytes on the sender's disk, while it is low on space. */
   readonly lowSpaceBytes?: number
-  /** Not part of the algorithm: writes that the sender holds, and that the leader should append. */
+  /** Not part of Raft: writes held by the sender that the leader should append. */
   readonly held?: readonly Uint8Array[]
-  /** Not part of the algorithm: the oldest revision at which a client has read a page here since the last reply. */
+  /** Not part of Raft: the oldest revision at which a client has read a page from the sender since the last reply. */
   readonly scannedRevision?: number
 }
 
-/** A follower or learner asks the leader how far it must apply the log before it serves some reads (§6.4). */
+/** Sent by a follower or learner to find out how far it must apply the log before serving a batch of reads (§6.4). */
 export interface ReadIndex extends Envelope {
   readonly type: 'readIndex'
-  /** Identifies the request. Never reused, not even after a restart. */
+  /** Identifies the request. Never reused, even after a restart. */
   readonly context: number
 }
 
@@ -81,11 +87,11 @@ export interface ReadIndexReply extends Envelope {
   readonly context: number
   /** Covers every write that was acknowledged before the request was sent. It may not be committed yet. */
   readonly index: LogIndex
-  /** The leader's commitIndex, however much of the log the follower has. */
+  /** The leader's commitIndex, regardless of how much of the log the follower has. */
   readonly leaderCommit: LogIndex
 }
 
-/** A leader transfers its leadership: the receiver has its whole log, and must campaign at once (§3.10). */
+/** Transfers leadership: the receiver has the leader's whole log and must campaign immediately (§3.10). */
 export interface TimeoutNow extends Envelope {
   readonly type: 'timeoutNow'
 }

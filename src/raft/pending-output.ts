@@ -1,7 +1,7 @@
 import type { Fetch, Output, SnapshotRequest } from './boundary.ts'
 import type { Message } from './messages.ts'
 
-/** Stands for every empty list, so that those need not be allocated. */
+/** A shared empty list, to avoid allocations. */
 export const NOTHING: readonly never[] = []
 
 type Draft = { -readonly [Field in keyof Output]: Output[Field] }
@@ -24,17 +24,17 @@ function emptyOutput(): Draft {
   }
 }
 
-/** Collects the actions that the roles ask for, until the driver takes them. */
+/** Collects the actions requested by the roles until the driver takes them. */
 export class PendingOutput {
   #draft = emptyOutput()
   isEmpty = true
 
-  /** Sends a message at once. It must not depend on data that is not on disk yet. */
+  /** Sends a message immediately. It must not depend on data that is not on disk yet. */
   send(message: Message): void {
     this.#draft.messages = this.#add(this.#draft.messages, message)
   }
 
-  /** Sends a message once every write so far, including that of this output, is on disk. */
+  /** Sends a message once every write so far, including this output's, is on disk. */
   sendAfterWrite(message: Message): void {
     this.#draft.messagesAfterWrite = this.#add(this.#draft.messagesAfterWrite, message)
   }
@@ -55,17 +55,17 @@ export class PendingOutput {
     for (const id of ids) this.#draft.refusedReads = this.#add(this.#draft.refusedReads, id)
   }
 
-  /** Records the place of the proposals in the log. */
+  /** Records where the proposals were appended. */
   proposed(place: NonNullable<Output['proposed']>): void {
     this.#draft.proposed = place
   }
 
-  /** Records the place of a change of members, or the reason for its refusal. */
+  /** Records the index of a membership change, or the reason it was refused. */
   reconfigured(result: NonNullable<Output['reconfigured']>): void {
     this.#draft.reconfigured = result
   }
 
-  /** Returns what was collected, for the caller to add the changes to the state that all roles share. */
+  /** Returns the collected actions. The caller adds the changes to the state shared by all roles. */
   take(): Draft {
     const draft = this.#draft
     this.#draft = emptyOutput()

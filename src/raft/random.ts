@@ -6,7 +6,7 @@ export class Random {
     this.#state = seed >>> 0
   }
 
-  /** Returns a whole number from 0 to `bound` - 1. `bound` is at most 2^32. The algorithm is mulberry32. */
+  /** Returns an integer from 0 to `bound` - 1, where `bound` is at most 2^32. Uses mulberry32. */
   below(bound: number): number {
     this.#state = (this.#state + 0x6d2b79f5) >>> 0
     let mixed = this.#state

@@ -3,42 +3,42 @@ import type { RaftState } from './state.ts'
 import type { LogIndex } from './types.ts'
 
 interface Round {
-  /** Sent with each heartbeat. A reply with this context was therefore sent after the round began. */
+  /** Sent with each heartbeat, so a reply with this context must have been sent after the round started. */
   readonly context: number
-  /** The commitIndex when the round began. The reads must see everything up to here. */
+  /** The commitIndex when the round started. The reads must see everything up to this index. */
   readonly index: LogIndex
   readonly ids: readonly number[]
 }
 
 /**
- * Linearizable reads without log entries (§6.4). The rule: a read may be served only by a node that was still the
- * leader after the read arrived, and only from a state that includes everything committed by then.
+ * Linearizable reads without log entries (§6.4). A read may be served only by a node that was still the leader after
+ * the read arrived, and only from a state that includes everything committed by then.
  *
- * 1. The leader remembers its commitIndex.
- * 2. It sends heartbeats, and waits until a majority has confirmed that it still leads.
+ * 1. The leader records its commitIndex.
+ * 2. It sends heartbeats, and waits for a majority to confirm that it is still the leader.
  * 3. It serves the reads once the state machine has applied that index.
  *
- * Reads that arrive during a round wait for the next one, and share it.
+ * Reads that arrive during a round are batched into the next one.
  */
 export class ReadRounds {
   #context: number
   #underWay: Round | undefined
   #waiting: number[] = []
-  /** True if a follower's request waits for the next round. */
+  /** True if a follower's request is waiting for the next round. */
   #isRequested = false
   #confirmed: Round[] = []
 
-  /** @param lastContext the last context that this node has used */
+  /** @param lastContext the last context that this node used */
   constructor(lastContext: number) {
     this.#context = lastContext
   }
 
-  /** True if reads wait for a round, and none is in progress. */
+  /** True if reads are waiting for a round and none is in progress. */
   get isDue(): boolean {
     return this.#underWay === undefined && (this.#waiting.length > 0 || this.#isRequested)
   }
 
-  /** True while a round waits for a majority. */
+  /** True while a round is waiting for a majority. */
   get isUnderWay(): boolean {
     return this.#underWay !== undefined
   }
@@ -52,13 +52,13 @@ export class ReadRounds {
     this.#waiting.push(id)
   }
 
-  /** Asks for a round on behalf of a follower. Returns the context that it will have. */
+  /** Requests a round on behalf of a follower. Returns the context that the round will have. */
   request(): number {
     this.#isRequested = true
     return this.#context + 1
   }
 
-  /** Adds a read that needs no round, because the leader's lease holds (§6.4.1). */
+  /** Adds a read that needs no round, because the leader's lease is valid (§6.4.1). */
   addConfirmed(id: number, commitIndex: LogIndex): void {
     this.#confirmed.push({ context: this.#context, index: commitIndex, ids: [id] })
   }
@@ -71,7 +71,10 @@ export class ReadRounds {
     this.#waiting = []
   }
 
-  /** A majority has confirmed the leader up to this context. Returns true if that ended the current round. */
+  /**
+   * Records that a majority has confirmed the leader up to this context. Returns true if that completes the current
+   * round.
+   */
   confirm(context: number): boolean {
     if (this.#underWay === undefined || context < this.#underWay.context) return false
     this.#confirmed.push(this.#underWay)
@@ -79,13 +82,13 @@ export class ReadRounds {
     return true
   }
 
-  /** Hands out the reads whose round is confirmed and whose index is applied. */
+  /** Releases the reads whose round is confirmed and whose index is applied. */
   serve(state: Pick<RaftState, 'lastApplied' | 'output'>): void {
     while (this.#confirmed.length > 0 && this.#confirmed[0]!.index <= state.lastApplied)
       state.output.serveReads(this.#confirmed.shift()!.ids)
   }
 
-  /** Removes and returns all reads that were not served, because the leader steps down. */
+  /** Removes and returns all unserved reads, when the leader steps down. */
   takeAll(): number[] {
     const ids = [
       ...this.#confirmed.flatMap((round) => round.ids),
@@ -99,7 +102,7 @@ export class ReadRounds {
   }
 }
 
-/** Reads that have their index, and the tick at which they got it. */
+/** Reads that have received their read index, and the tick at which it arrived. */
 interface Indexed {
   readonly index: LogIndex
   readonly ids: readonly number[]
@@ -107,13 +110,14 @@ interface Indexed {
 }
 
 /**
- * Linearizable reads at a follower or learner (§6.4).
+ * Linearizable reads on a follower or learner (§6.4).
  *
- * 1. It asks the leader for a read index. One request is in flight at a time; reads that arrive meanwhile share the next one,
- *    because an index covers only what was acknowledged before it was requested.
+ * 1. It requests a read index from the leader. Only one request is in flight at a time. Reads that arrive in the
+ *    meantime are batched into the next one, because an index only covers what was acknowledged before it was
+ *    requested.
  * 2. It serves the reads once its own state machine has applied that index.
  *
- * Reads are refused if either step takes too long. Their callers can then go to the leader.
+ * Reads are refused if either step takes too long. Their callers can then fall back to the leader.
  */
 export class FollowerReads {
   readonly #state: RaftState
@@ -122,7 +126,7 @@ export class FollowerReads {
   #requested:
     { readonly context: number; readonly ids: readonly number[]; readonly since: number } | undefined
   #indexed: Indexed[] = []
-  /** This node has lagged. It refuses reads at once until it has applied this index. */
+  /** After falling behind, this node refuses reads immediately until it has applied this index. */
   #behind: LogIndex = 0
 
   constructor(state: RaftState) {
@@ -137,7 +141,7 @@ export class FollowerReads {
   }
 
   replied({ context, index }: ReadIndexReply): void {
-    // Any other reply is a duplicate, or belongs to reads that were refused or to an earlier run of this node.
+    // Any other reply is a duplicate, or belongs to refused reads or to an earlier run of this node.
     if (context !== this.#requested?.context) return
     this.#indexed.push({ index, ids: this.#requested.ids, since: this.#ticks })
     this.#requested = undefined
@@ -145,7 +149,7 @@ export class FollowerReads {
     this.serve()
   }
 
-  /** Hands out the reads whose index is applied. */
+  /** Releases the reads whose index is applied. */
   serve(): void {
     while (this.#indexed.length > 0 && this.#indexed[0]!.index <= this.#state.lastApplied)
       this.#state.output.serveReads(this.#indexed.shift()!.ids)

@@ -2,25 +2,25 @@ import type { Message } from './messages.ts'
 import type { Role } from './types.ts'
 
 /**
- * The next role of the node. Undefined if it keeps its role. A `successor` is a candidate that the leader itself has told
- * to campaign (§3.10).
+ * The node's next role, or undefined to keep the current one. A `successor` is a candidate that the leader itself
+ * instructed to campaign (§3.10).
  */
 export type Transition = 'follower' | 'preCandidate' | 'candidate' | 'successor' | 'leader' | undefined
 
-/** The behaviour of a node in one role. It receives only messages of the current term. */
+/** A node's behavior in one role. It only receives messages from the current term. */
 export interface RoleBehaviour {
   readonly role: Role
-  /** This many ticks may pass at once, at least 1: all before the last one do nothing but count. */
+  /** The number of ticks that may be delivered together, at least 1. All but the last only advance counters. */
   readonly quietTicks: number
   /** @param now the driver's clock, see `Input` */
   tick(now: number | undefined): Transition
   receive(message: Message): Transition
-  /** Every write up to this id is on disk. */
+  /** Called when every write up to this id is on disk. */
   persisted(writeId: number): Transition
   /** True if a leader is alive, so that no election is needed (§4.2.3, §6.2). */
   followsLiveLeader(): boolean
   /**
-   * True if this node's vote may still decide an election once it is on disk. No other node should start the next one
+   * True if this node's vote may still decide an election once it is on disk, so no other node should start a new one
    * yet.
    */
   awaitsOwnVote(): boolean

@@ -4,21 +4,21 @@ import type { RaftState } from './state.ts'
 import type { NodeId } from './types.ts'
 
 /**
- * A transfer of leadership, as the leader sees it (§3.10):
+ * A leadership transfer, from the leader's side (§3.10):
  *
- * 1. The leader takes no proposals, and goes on with replication.
- * 2. Once one of the chosen nodes has the whole log, the leader tells it to campaign at once (TimeoutNow). It tells no
- * other.
- * 3. If the leader has not been replaced within an election time-out, or if the links to all of these nodes break, it
- * gives up and takes proposals again.
+ * 1. The leader stops accepting proposals, but keeps replicating.
+ * 2. Once one of the target nodes has the whole log, the leader instructs it, and no other node, to campaign
+ *    immediately (TimeoutNow).
+ * 3. If the leader has not been replaced within an election timeout, or loses its connections to all targets, it
+ *    aborts the transfer and accepts proposals again.
  */
 export class Transfer {
   readonly #state: RaftState
   readonly #progress: ReadonlyMap<NodeId, Progress>
   readonly #lease: Pick<ReadLease, 'giveUp'>
-  /** The chosen nodes. For each, whether it has answered since the transfer began, and is therefore alive. */
+  /** The target nodes, each with whether it has replied since the transfer started, and is therefore alive. */
   readonly #alive = new Map<NodeId, boolean>()
-  /** True once one of them has been told. The others are no longer in `#alive`. */
+  /** True once TimeoutNow has been sent to a target. The others are then removed from `#alive`. */
   #told = false
   #ticks = 0
 
@@ -28,7 +28,7 @@ export class Transfer {
     this.#lease = lease
   }
 
-  /** Begins. Returns false if a transfer is under way, or if none of these nodes can lead. */
+  /** Starts a transfer. Returns false if one is already in progress, or if none of these nodes can become leader. */
   begin(to: readonly NodeId[]): boolean {
     const { quorum } = this.#state
     const voters = to.filter((id) => this.#progress.has(id) && quorum.isVoter(id))
@@ -40,7 +40,7 @@ export class Transfer {
     return true
   }
 
-  /** True until a successor has been told, or the leader has given up. */
+  /** True until TimeoutNow has been sent or the transfer is aborted. */
   get isPending(): boolean {
     return this.#state.transferring === true && !this.#told
   }
@@ -63,15 +63,15 @@ export class Transfer {
   }
 
   /**
-   * Tells a successor to campaign if there is one. The rule: it must have the whole log, or it could not win (§3.6.1). And
-   * all of the log must be committed, so that the clients that wait here are answered before this node steps down.
+   * Sends TimeoutNow to a successor, if one is ready. It must have the whole log, or it could not win (§3.6.1). The
+   * whole log must also be committed, so that clients waiting on this node get their responses before it steps down.
    */
   proceed(): void {
     if (this.#told || this.#alive.size === 0) return
     const { commitIndex, currentTerm, id: from, log, output } = this.#state
     if (commitIndex < log.lastIndex) return
     for (const [to, alive] of this.#alive) {
-      // A change of members may have removed it since.
+      // A membership change may have removed it in the meantime.
       if (!alive || this.#progress.get(to)?.matchIndex !== log.lastIndex) continue
       this.#lease.giveUp()
       output.send({ type: 'timeoutNow', from, to, term: currentTerm })

@@ -1,7 +1,7 @@
-/** The name of a node, unique in its cluster, such as `n1`. */
+/** A node's name, such as `n1`. Unique within its cluster. */
 export type NodeId = string
 
-/** Raft's logical time (§3.3). Grows with every election. 0 before the first. */
+/** Raft's logical clock (§3.3). Increases with every election; 0 before the first. */
 export type Term = number
 
 /** A position in the log. The first entry has index 1; 0 means none. Always a safe integer. */
@@ -27,13 +27,13 @@ export interface Proposal {
   readonly data: Uint8Array
 }
 
-/** An entry of the log. It never changes. Another entry can take its index only after the log was truncated. */
+/** An immutable log entry. Another entry can take its index only after the log is truncated. */
 export interface LogEntry {
   readonly index: LogIndex
   readonly term: Term
   readonly kind: EntryKind
   readonly data: Uint8Array
-  /** CRC32 of the entry, seeded with the checksum of the entry before it. Equal checksums therefore mean equal logs. */
+  /** CRC32 of the entry, seeded with the previous entry's checksum. Equal checksums therefore imply equal logs. */
   readonly checksum: number
   /** The entry as stored on disk and sent on the wire, including its tag and length. */
   readonly encoded: Uint8Array
@@ -41,7 +41,7 @@ export interface LogEntry {
   readonly size: number
 }
 
-/** The index, term and checksum of an entry. Together they identify the log up to there. */
+/** An entry's index, term and checksum, which together identify the log up to that entry. */
 export interface LogPosition {
   readonly index: LogIndex
   readonly term: Term
@@ -64,8 +64,8 @@ export interface HardState {
   /** The candidate that this node voted for in `currentTerm`. */
   readonly votedFor: NodeId | undefined
   /**
-   * The time for which this node may have promised to vote for nobody, in milliseconds (see `Abstention`). Absent: it has
-   * promised nothing.
+   * How long this node may have promised not to vote, in milliseconds (see `Abstention`). Absent if it made no
+   * promise.
    */
   readonly abstainsMs?: number
 }

@@ -3,27 +3,27 @@ import type { HardState } from '../types.ts'
 export interface AbstentionOptions {
   readonly electionTicks: number
   /**
-   * The time for which a leader may count on this node after a heartbeat, in milliseconds of the leader's clock. It must be
-   * over before this node has counted `electionTicks`, however far the two clocks drift apart.
+   * How long a leader may rely on this node after a heartbeat, in milliseconds on the leader's clock. It must expire
+   * before this node has counted `electionTicks`, even under the maximum clock drift.
    */
   readonly leaseMs: number
 }
 
 /**
- * A node's promise to vote for nobody, itself included, for an election time-out after a heartbeat that asks for it. While
- * a majority has promised this to a leader, nobody can replace it: that is its lease (§6.4.1).
+ * A node's promise not to vote for anyone, including itself, for one election timeout after a heartbeat that requests
+ * it. While a majority has made this promise, the leader cannot be replaced: that is its lease (§6.4.1).
  *
- * It is not enough that a node ignores vote requests while it hears a leader (§4.2.3). It forgets its leader when it
- * restarts, when it enters another term, and when the link breaks. The promise outlasts all of these. That is why a note
- * of it is on disk before the first one is made. A node that finds the note when it starts abstains for the full time. The
- * note goes with the next change of term or vote after the promise has ended.
+ * Ignoring vote requests while in contact with a leader (§4.2.3) is not enough. A node forgets its leader when it
+ * restarts, enters a new term or loses the connection, and the promise must survive all of these. So a marker is
+ * written to disk before the first promise is made, and a node that finds the marker at startup abstains for the full
+ * duration. The marker is removed with the next term or vote change after the promise expires.
  */
 export class Abstention {
   readonly #options: AbstentionOptions
   #ticksLeft = 0
-  /** The duration of the promise in the note, in milliseconds; 0 if there is no note. */
+  /** The promise duration recorded in the marker, in milliseconds; 0 if there is no marker. */
   #noteMs: number
-  /** The first write with the note that is needed now. */
+  /** The id of the first write that contains the currently required marker. */
   #notedBy: number | undefined
   #asked = false
 
@@ -32,17 +32,17 @@ export class Abstention {
     this.#options = options
     this.#noteMs = abstainsMs
     if (abstainsMs === 0) return
-    // The election time-out may have been changed since. Then the promise still lasts as long as it was meant to.
+    // The election timeout may have been reconfigured since. The promise still lasts for its original duration.
     this.#ticksLeft = Math.ceil((abstainsMs / leaseMs) * electionTicks)
     if (abstainsMs >= leaseMs) this.#notedBy = 0
   }
 
-  /** The ticks until this node may vote again; 0 if it may. */
+  /** The ticks until this node may vote again; 0 if it may vote now. */
   get ticksLeft(): number {
     return this.#ticksLeft
   }
 
-  /** The write that must be on disk before a promise is made. Undefined if the hard state has to be written first. */
+  /** The write that must be on disk before a promise is made. Undefined if the hard state has yet to be written. */
   get notedBy(): number | undefined {
     return this.#notedBy
   }
@@ -51,18 +51,18 @@ export class Abstention {
     if (this.#ticksLeft > 0) this.#ticksLeft--
   }
 
-  /** A leader asks for the promise. The next write must have the note. */
+  /** Records that a leader requested the promise, so the next write must include the marker. */
   asked(): void {
     this.#asked = true
   }
 
-  /** The promise is made, from now on. */
+  /** Starts or renews the promise. */
   begin(): true {
     this.#ticksLeft = Math.max(this.#ticksLeft, this.#options.electionTicks)
     return true
   }
 
-  /** Returns the note for the hard state that write `id` brings to disk; undefined if none is needed. */
+  /** Returns the marker to include in the hard state of write `id`, or undefined if none is needed. */
   noteFor(id: number): Pick<HardState, 'abstainsMs'> | undefined {
     if (this.#ticksLeft === 0 && !this.#asked) {
       this.#noteMs = 0

@@ -4,24 +4,26 @@ import type { RaftState } from '../state.ts'
 import type { NodeId } from '../types.ts'
 
 /**
- * A leader's lease (§6.4.1). While it holds, the leader serves reads without asking the others if it still leads. The
- * rule: a majority, which may include this node, has promised to abstain from elections (see `Abstention`), and no promise
- * has ended by this node's clock.
+ * A leader's lease (§6.4.1). While it is valid, the leader serves reads without confirming its leadership. It is
+ * valid if a majority, which may include this node, has promised to abstain from elections (see `Abstention`), and
+ * none of those promises has expired according to this node's clock.
  *
- * - The time of a promise begins when the heartbeat that asked for it was sent, not when the answer arrived.
- * - It is measured by a clock, not in ticks. While the process is paused, its ticks stand still, and others may be elected.
- * - Once this leader has told another node to campaign (§3.10), it has no lease for the rest of its term. The votes for
- * that node are given in spite of all promises, and may come late.
+ * - A promise is timed from when the requesting heartbeat was sent, not from when the reply arrived.
+ * - It is measured with a clock, not in ticks. Ticks stop while the process is paused, and another leader may be
+ *   elected in the meantime.
+ * - Once this leader has instructed another node to campaign (§3.10), it has no lease for the rest of its term. Votes
+ *   for that node override all promises, and may be delayed.
  *
- * Heartbeats ask for the promise only while clients use the lease, because it delays the election after a leader's death.
+ * Heartbeats request the promise only while clients are using the lease, because it delays the election after a
+ * leader dies.
  */
 export class ReadLease {
   readonly #state: RaftState
   readonly #progress: ReadonlyMap<NodeId, Progress>
-  /** The number of ticks for which heartbeats still ask for the promise. */
+  /** The remaining ticks during which heartbeats request the promise. */
   #ticksInUse = 0
   #givenUp = false
-  /** The newest time that is known. */
+  /** The latest known time. */
   #now = 0
 
   constructor(state: RaftState, progress: ReadonlyMap<NodeId, Progress>) {
@@ -34,15 +36,15 @@ export class ReadLease {
     if (this.#ticksInUse > 0) this.#ticksInUse--
   }
 
-  /** Lets a heartbeat that is sent now ask for the promise, if clients use the lease. */
+  /** Adds a request for the promise to an outgoing heartbeat, if clients are using the lease. */
   askWith(heartbeat: Heartbeat): Heartbeat {
     const leaseFrom = Math.floor(this.#now)
     return this.#ticksInUse > 0 && !this.#givenUp && leaseFrom > 0 ? { ...heartbeat, leaseFrom } : heartbeat
   }
 
   /**
-   * Returns whether the lease holds `now`, for a read that has arrived. Like any other read, it waits for the first commit of
-   * the term.
+   * Returns whether the lease is valid at `now`, for an incoming read. Like any other read, it must wait for the
+   * term's first commit.
    */
   use(now: number): boolean {
     const { id, options, quorum, log, commitIndex, currentTerm } = this.#state

@@ -3,21 +3,21 @@ import type { LogIndex, NodeId } from '../types.ts'
 
 export type VoteResult = 'won' | 'lost' | 'pending'
 
-/** The number of voters, out of `count`, that make a majority. */
+/** The size of a majority of `count` voters. */
 export function majorityOf(count: number): number {
   return Math.floor(count / 2) + 1
 }
 
 /**
- * The highest value that a majority of `voters` has reached. A voter without a value counts as 0. Without any voters,
- * as in the unused half of a configuration that is not joint, the result is Infinity, which never holds anything up.
+ * The highest value that a majority of `voters` has reached. A voter without a value counts as 0. With no voters, as
+ * in the unused half of a non-joint configuration, the result is Infinity, which never blocks progress.
  */
 export function reachedByMajority(
   voters: readonly NodeId[],
   reached: (voter: NodeId) => number | undefined,
 ): number {
   if (voters.length === 0) return Infinity
-  // An insertion sort, highest first: there are few voters, and this runs for every acknowledgment.
+  // Insertion sort, descending: there are few voters, and this runs for every acknowledgment.
   const values: number[] = []
   for (const voter of voters) {
     const value = reached(voter) ?? 0
@@ -28,7 +28,7 @@ export function reachedByMajority(
   return values[majorityOf(voters.length) - 1]!
 }
 
-/** The result of the votes cast so far. A voter that has not answered is missing from `votes`. */
+/** The result of the votes cast so far. Voters that have not replied are absent from `votes`. */
 export function countVotes(voters: readonly NodeId[], votes: ReadonlyMap<NodeId, boolean>): VoteResult {
   if (voters.length === 0) return 'won'
   let granted = 0
@@ -44,8 +44,8 @@ export function countVotes(voters: readonly NodeId[], votes: ReadonlyMap<NodeId,
 }
 
 /**
- * Decides for a configuration. In a joint configuration (§4.3), a decision needs a majority of the new voters and a
- * majority of the old ones.
+ * Makes majority decisions for a configuration. In a joint configuration (§4.3), a decision needs a majority of both
+ * the new and the old voters.
  */
 export class Quorum {
   readonly configuration: Configuration

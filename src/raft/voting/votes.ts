@@ -3,23 +3,26 @@ import { majorityOf } from './quorum.ts'
 import { EntryKind, type LogIndex, type NodeId, type Proposal } from '../types.ts'
 
 /**
- * Writes that a node has promised to keep, although they are not in its log. Votes bring them to the next leader, whose first
- * entry commits them. The core just passes them on.
+ * Writes that a node has promised to keep even though they are not in its log. Votes carry them to the next leader,
+ * whose first entry commits them. The core only passes them through.
  */
 export interface HeldWrites {
-  /** Returns those of this node. */
+  /** Returns the writes that this node holds. */
   held(): readonly Uint8Array[]
-  /** At a leader, the newest entry that a client may count as done before it is committed; 0 if there is none. */
+  /** On a leader, the newest entry that a client may consider complete before it is committed; 0 if there is none. */
   newestPromised(): LogIndex
-  /** Makes the first entry of this node's term, from what exactly a majority of `voters` held when they voted for it. */
+  /**
+   * Builds the first entry of this node's term from the writes that exactly a majority of `voters` held when they
+   * voted for it.
+   */
   firstEntry(held: readonly (readonly Uint8Array[])[], voters: number): Proposal
 }
 
 const NO_OP: Proposal = Object.freeze({ kind: EntryKind.NoOp, data: new Uint8Array(0) })
 
-/** The replies to a candidacy: true for a vote. */
+/** The replies to a candidacy: true if the vote was granted. */
 export class Votes extends Map<NodeId, boolean> {
-  /** The writes that came with them. */
+  /** The held writes that came with each vote. */
   readonly held = new Map<NodeId, readonly Uint8Array[]>()
 
   override clear(): void {
@@ -28,8 +31,8 @@ export class Votes extends Map<NodeId, boolean> {
   }
 
   /**
-   * Returns the first entry of the term that `self` has won. It brings back the writes that the voters hold. In a joint
-   * configuration none of them counts: what was done before it is in the log.
+   * Returns the first entry of the term that `self` has won, which recovers the writes that its voters hold. In a
+   * joint configuration they are ignored, because every write completed before it is already in the log.
    */
   firstEntry(
     self: NodeId,
