@@ -1,7 +1,7 @@
 import type { LogIndex } from '../raft/types.ts'
 import type { StateInForce } from './state/state-in-force.ts'
 
-/** The part of the log that this node has applied, for requests that have to wait for it. */
+/** Tracks how far this node has applied the log, for requests that must wait for a given entry. */
 export class AppliedLog {
   readonly #state: StateInForce
   #waiting: { readonly upTo: LogIndex; readonly run: () => void }[] = []
@@ -10,19 +10,19 @@ export class AppliedLog {
     this.#state = state
   }
 
-  /** The last entry that is applied as a whole. */
+  /** The index of the last fully applied entry. */
   get index(): LogIndex {
     return this.#state.machine.applied.index
   }
 
-  /** Calls `run` once everything up to an entry is applied. Returns what cancels that. */
+  /** Calls `run` once all entries up to `upTo` are applied. Returns a function that cancels the wait. */
   whenReached(upTo: LogIndex, run: () => void): () => void {
     const waiting = { upTo, run }
     this.#waiting.push(waiting)
     return () => (this.#waiting = this.#waiting.filter((other) => other !== waiting))
   }
 
-  /** More is applied. */
+  /** Call after more entries have been applied. */
   advanced(): void {
     if (this.#waiting.length === 0) return
     const { index } = this

@@ -12,16 +12,16 @@ import type { RightsChange } from '../wire/rights.ts'
 import { keyString } from '../wire/transaction.ts'
 import { mirroringChange } from '../wire/mirroring.ts'
 
-/** The most keys that a line shows, and the most characters of each text in it. */
+/** The maximum number of keys per log line, and the maximum length of each string in it. */
 const MOST_KEYS = 20
 const MOST_CHARACTERS = 200
 
-/** The most keys of an entry that are read. Further ones are only counted. */
+/** The maximum number of keys read per entry. The rest are only counted. */
 const ALL_KEYS = 20_000
-/** They are read in pieces of about this many bytes. */
+/** Keys are read in chunks of about this many bytes. */
 const PIECE_BYTES = 1024 * 1024
 
-/** The facts about one change. Values and passwords are never among them. */
+/** Describes one change. Never includes values or passwords. */
 interface Line {
   readonly operation: string
   readonly user?: string | undefined
@@ -31,15 +31,16 @@ interface Line {
 type ExpiringLease = Line & { readonly lease: string; readonly isLarge?: boolean }
 
 /**
- * Makes a state machine log every change that it applies, with the user who asked for it. All nodes apply all changes, so the
- * audit log of any single node is complete, and has nothing that did not happen.
+ * Makes a state machine log every change it applies, along with the requesting user. Every node applies every change,
+ * so any one node's audit log is complete and contains only what really happened.
  *
- * Replaces the machine's `applyPart`, so that a node without an audit log pays nothing for it.
+ * Replaces the machine's `applyPart`, so that auditing costs nothing when it is off.
  */
 export function audited(machine: StateMachine, logger: Logger): StateMachine {
-  // These lines are written whatever the level of the node's own log.
+  // Audit lines are written regardless of the node's log level.
   const log = logger.child({ audit: true })
-  // Not as an option of `child`: if that equals the parent's level, the child follows when `balsa log-level` changes it.
+  // Not passed as an option to `child`: if it equaled the parent's level, the child would follow `balsa log-level`
+  // changes.
   log.level = 'info'
   const { applied, revision } = machine
   log.info({ index: applied.index, revision }, 'audit log started: it covers every change after this entry')
@@ -74,19 +75,22 @@ export function audited(machine: StateMachine, logger: Logger): StateMachine {
   })
 }
 
-/** The parts of the state that clients can change. A repeated write changes none, nor does one whose condition does not hold. */
+/**
+ * The parts of the state that clients can change. A duplicate write changes none of them, nor does one whose
+ * condition fails.
+ */
 function partsOf({ revision, compactedRevision, configuration, leases, rights }: StateMachine): unknown[] {
   return [revision, compactedRevision, configuration, leases.size, rights]
 }
 
 interface Changes {
-  /** The names of the keys that the entry has changed. */
+  /** The keys that the entry changed. */
   readonly keys: readonly string[]
-  /** The number of further keys that a large deletion has changed. */
+  /** The number of additional keys changed by a large delete. */
   readonly others: number
-  /** The leases that it may have ended. */
+  /** The leases that the entry may have expired. */
   readonly expiring: readonly ExpiringLease[]
-  /** The state after it. */
+  /** The state after the entry. */
   readonly machine: StateMachine
 }
 
@@ -106,7 +110,7 @@ function changesOf(
       return [lease ? { ...line, lease: String(lease) } : line]
     }
     case EntryKind.Recovery: {
-      // Fast writes of several clients. No two of them have the same key.
+      // Fast writes from several clients. No two of them share a key.
       const changed = new Set(keys)
       return decodeRecovery(entry.data).flatMap(({ user, operation }) => {
         const own = fastKeys(operation)?.filter((key) => changed.has(key)) ?? []
@@ -129,19 +133,19 @@ function changesOf(
   }
 }
 
-/** The leases that an entry may end, with their keys. */
+/** The leases that an entry may expire, with their keys. */
 function expiringBy({ data }: LogEntry, machine: StateMachine): ExpiringLease[] {
   return [...new Set(decodeExpiry(data).leases)].flatMap((id) => {
     const lease = machine.leases.find(id)
     if (lease === undefined) return []
-    // An entry that ends a large lease ends nothing else, so that the changes tell its keys.
+    // An entry that expires a large lease expires nothing else, so the changed keys are that lease's keys.
     if (lease.size > KV_LIMITS.maxLeaseBytes)
       return { operation: 'expireLease', lease: String(id), isLarge: true }
     return { operation: 'expireLease', lease: String(id), ...shown(machine.keysOf(lease).map(keyString)) }
   })
 }
 
-/** A request that every node has refused. Of a range of keys, it shows the first one. */
+/** Describes a request that every node rejected. A key range is represented by its first key. */
 function refusalOf({ kind, data }: LogEntry, { code, message }: ErrorDetail): Line {
   const refusal = { refused: code, reason: cut(message) }
   if (kind === EntryKind.Session) {
@@ -169,8 +173,8 @@ function withoutPassword({
 }
 
 /**
- * @param keys their names, in latin1
- * @param others the number of further keys
+ * @param keys the keys as latin1 strings
+ * @param others the number of additional keys
  */
 function shown(
   keys: readonly string[],
@@ -180,7 +184,7 @@ function shown(
   return { keys: keys.slice(0, MOST_KEYS).map(textOf), keyCount: keys.length + others }
 }
 
-/** A key as text or, if it is none, in hexadecimal. */
+/** Formats a key as text, or as hex if it is not valid UTF-8. */
 function textOf(name: string): string {
   const bytes = Buffer.from(name, 'latin1')
   return cut(isUtf8(bytes) ? bytes.toString() : `0x${bytes.toString('hex')}`)

@@ -1,6 +1,9 @@
 import type { HeldLease } from '../kv/types.ts'
 
-/** Leases by the time at which they expire: a binary heap. A new queue ignores what an earlier one has noted in the leases. */
+/**
+ * A binary heap of leases, ordered by expiry time. A new queue ignores the positions that an earlier one stored in
+ * the leases.
+ */
 export class ExpiryQueue {
   readonly #heap: HeldLease[] = []
 
@@ -13,7 +16,7 @@ export class ExpiryQueue {
     return this.#heap[lease.queuePosition] === lease
   }
 
-  /** Adds a lease, or moves it. */
+  /** Adds a lease or updates its expiry time. */
   set(lease: HeldLease, endsAt: number): void {
     lease.endsAt = endsAt
     this.#sift(lease, this.has(lease) ? lease.queuePosition : this.#heap.push(lease) - 1)
@@ -25,7 +28,7 @@ export class ExpiryQueue {
     if (last !== lease) this.#sift(last, lease.queuePosition)
   }
 
-  /** Moves a lease up or down from a position, to where it belongs. */
+  /** Sifts a lease up or down from `from` to its correct position. */
   #sift(lease: HeldLease, from: number): void {
     const heap = this.#heap
     let at = from

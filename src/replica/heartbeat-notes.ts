@@ -12,8 +12,8 @@ interface NoteParts {
 }
 
 /**
- * What a node tells its leader with heartbeat replies, beside the algorithm: that its disk is nearly full, the fast writes that
- * it holds and that the leader has not appended for a while, and the revisions that its clients read page by page.
+ * Information outside Raft that a node piggybacks on its heartbeat replies: that its disk is nearly full, the held
+ * fast writes that the leader is late in appending, and the revisions that its clients are paging through.
  */
 export class HeartbeatNotes {
   readonly #parts: NoteParts
@@ -23,19 +23,19 @@ export class HeartbeatNotes {
     this.#parts = parts
   }
 
-  /** A client reads page by page at this revision, so the leader should not compact it yet. */
+  /** A client is paging through this revision, so the leader should not compact it yet. */
   scanned(revision: number): void {
     this.#parts.compaction.hold(revision)
     this.#scannedRevision = Math.min(revision, this.#scannedRevision ?? Infinity)
   }
 
-  /** Adds this node's notes to the heartbeat replies among these messages. */
+  /** Attaches this node's notes to the heartbeat replies in `messages`. */
   addTo(messages: Message[]): void {
     for (let i = 0; i < messages.length; i++) {
       const message = messages[i]!
       if (message.type !== 'heartbeatReply') continue
       const { lowSpaceBytes } = this.#parts.spaceGuard
-      // What is overdue counts as returned from here on.
+      // From here on, the overdue writes count as returned to the leader.
       const held = this.#parts.fastWrites.overdue()
       const scannedRevision = this.#scannedRevision
       if (lowSpaceBytes === undefined && held.length === 0 && scannedRevision === undefined) continue
@@ -49,13 +49,16 @@ export class HeartbeatNotes {
     }
   }
 
-  /** Takes the notes of a follower. Returns the writes to append. Without space, the follower keeps them for later. */
+  /**
+   * Processes a follower's notes and returns the writes to append. If space is low, the follower keeps them for
+   * later.
+   */
   take({ from, lowSpaceBytes, held, scannedRevision }: HeartbeatReply): readonly PendingWrite[] {
     const { compaction, spaceGuard } = this.#parts
     spaceGuard.peerReported(from, lowSpaceBytes)
     if (scannedRevision !== undefined) compaction.hold(scannedRevision)
     if (held === undefined || spaceGuard.alert) return []
-    // Some may be in the log already. Their sessions recognize the repetition.
+    // Some may already be in the log. Their sessions detect the duplicates.
     return held.map((data) => ownEntry(EntryKind.Command, data))
   }
 }

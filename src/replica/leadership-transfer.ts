@@ -8,12 +8,12 @@ import type { Members } from './members.ts'
 import type { PeerView } from './peers/peers.ts'
 
 /**
- * A node that stops waits at most this long for a new leader, and at most this long for requests under way, in
- * milliseconds. With what the stop itself takes, that stays below the 10 seconds after which `docker stop` kills.
+ * The maximum time a stopping node waits for a new leader, and then again for in-flight requests, in milliseconds.
+ * Together with the shutdown itself, this stays below the 10 seconds after which `docker stop` kills the process.
  */
 const LONGEST_WAIT_MS = 3000
 
-/** A node that stops looks this often whether requests are still under way, in milliseconds. */
+/** How often a stopping node checks for in-flight requests, in milliseconds. */
 const POLL_MS = 5
 
 export interface LeadershipTransferParts {
@@ -21,20 +21,20 @@ export interface LeadershipTransferParts {
   readonly members: Members
   readonly peers: () => readonly PeerView[]
   readonly clock: Clock
-  /** The election time-out, in milliseconds. */
+  /** The election timeout, in milliseconds. */
   readonly electionMs: number
 }
 
-/** The result of a transfer of leadership. */
+/** The result of a leadership transfer. */
 export interface NewLeader {
   readonly leader: NodeId
   readonly term: Term
 }
 
-/** Transfers leadership to another node (§3.10): if an operator asks for it, and before this node stops. */
+/** Transfers leadership to another node (§3.10), at an operator's request or before this node stops. */
 export class LeadershipTransfer {
   readonly #parts: LeadershipTransferParts
-  /** Called at the end of the transfer in progress. */
+  /** Called when the current transfer ends. */
   #waiting: (() => void)[] = []
 
   constructor(parts: LeadershipTransferParts) {
@@ -42,13 +42,13 @@ export class LeadershipTransfer {
   }
 
   /**
-   * Transfers leadership, and resolves when the new leader is known. Until then, clients wait: for less than an election
-   * time-out.
+   * Transfers leadership and resolves once the new leader is known. Clients wait in the meantime, for less than an
+   * election timeout.
    *
-   * @param to the node that must lead. Default: the one that is ready first
-   * @throws InvalidArgumentError if it is not a member
-   * @throws UnavailableError if this node does not lead, or if no node that could take over is connected
-   * @throws TimeoutError if no other node took over in time. Then this node goes on as the leader, if it can.
+   * @param to the target node. Default: whichever is ready first
+   * @throws InvalidArgumentError if the target is not a member
+   * @throws UnavailableError if this node is not the leader, or no eligible node is connected
+   * @throws TimeoutError if no other node took over in time. This node then remains leader if it can.
    */
   async begin(to?: NodeId): Promise<NewLeader> {
     const { clock, driver, electionMs, members } = this.#parts
@@ -59,7 +59,7 @@ export class LeadershipTransfer {
     const successors = this.#successors(to)
     const ended = new Promise<void>((resolve) => this.#waiting.push(resolve))
     driver.input({ type: 'transferLeadership', to: successors })
-    // The core gives up after one election time-out. Another one may pass until a new leader is known.
+    // The core gives up after one election timeout, and it may take another for a new leader to become known.
     await atMost(clock, 3 * electionMs, ended)
     const { leader } = driver.status
     if (leader !== undefined && leader !== members.self && (to ?? leader) === leader)
@@ -69,25 +69,25 @@ export class LeadershipTransfer {
     throw new TimeoutError(`${whom} taken over in time: ${words}`)
   }
 
-  /** Role, term or leader has changed. */
+  /** Call when the role, term or leader changes. */
   changed({ role, leader, transferring }: RoleStatus): void {
     if (role === 'leader' ? !transferring : leader !== undefined) this.#end()
   }
 
-  /** The connection to a peer was lost. */
+  /** Call when the connection to a peer is lost. */
   lost(): void {
     if (!this.#parts.peers().some(({ connected }) => connected)) this.#end()
   }
 
   /**
-   * Prepares this node for its end: transfers leadership if it leads and another node can take its place, and waits for the
-   * requests under way.
+   * Prepares this node for shutdown: transfers leadership if it is the leader and another node can take over, then
+   * waits for in-flight requests.
    */
   async drain(): Promise<void> {
     const { clock, driver } = this.#parts
     const transferred = this.begin().then(
       () => {},
-      () => {}, // the others will elect a leader when this one is gone
+      () => {}, // the others will elect a leader once this node is gone
     )
     await atMost(clock, LONGEST_WAIT_MS, transferred)
     for (const until = clock.now() + LONGEST_WAIT_MS; driver.waiting > 0 && clock.now() < until;)
@@ -98,7 +98,7 @@ export class LeadershipTransfer {
     for (const resolve of this.#waiting.splice(0)) resolve()
   }
 
-  /** Returns the nodes that can take over: `to`, or all others. */
+  /** Returns the nodes that can take over, out of `to` or, by default, all peers. */
   #successors(to: NodeId | undefined): readonly NodeId[] {
     const { members, peers } = this.#parts
     if (to !== undefined && members.contactOf(to) === undefined)

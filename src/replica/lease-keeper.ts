@@ -18,38 +18,38 @@ import { tooBusy } from './refusals.ts'
 import type { StateInForce } from './state/state-in-force.ts'
 
 /**
- * The interval at which the leader looks for new and expired leases, in milliseconds. So a lease can live longer by up to twice
- * this: its time begins when the leader first sees it, and ends when the leader sees that it is over.
+ * How often the leader checks for new and expired leases, in milliseconds. A lease can outlive its TTL by up to twice
+ * this: its timer starts when the leader first sees it, and it ends when the leader notices that it has expired.
  */
 export const CHECK_MS = 250
 
 const TOO_MANY_KEYS =
   'too many keys to list: request fewer leases at a time, or omit their keys'
 
-/** The maximum number of leases that one entry ends or stamps. */
+/** The maximum number of leases that one entry expires or stamps. */
 const MAX_IN_ENTRY = 1000
 
-/** The maximum number of leases that one check takes over, and that it ends. The next call continues. */
+/** The maximum number of leases that one check inherits, and the maximum that it expires. The next call continues. */
 export const MAX_IN_CHECK = 20_000
 
-/** The maximum number of renewed leases that wait for the log. Beyond it, renewals of long leases are refused. */
+/** The maximum number of renewed leases waiting for the log. Beyond this, renewals of long leases are refused. */
 const MAX_WAITING_RENEWALS = 100_000
 
-/** The bytes that a lease takes in a list: at most, and in practice at least. */
+/** The encoded size of one lease in a listing: the maximum, and the minimum in practice. */
 const LISTED_BYTES = Object.freeze({ max: 40, min: 14 })
 
 export interface LeaseParts {
   readonly state: StateInForce
   readonly clock: Clock
-  /** The largest answer, in bytes. */
+  /** The maximum response size, in bytes. */
   readonly maxResponseBytes: number
-  /** The current cluster time by this leader's count, in milliseconds. */
+  /** The current cluster time according to this leader, in milliseconds. */
   clusterTime(): number
   /** Proposes an entry without waiting for the next check. */
   propose(entry: PendingWrite): void
 }
 
-/** A renewal of long leases, whose response waits for the log. */
+/** A renewal of long leases. Its response waits until the new stamps are committed. */
 interface Renewal {
   readonly read: PendingRead
   readonly response: ReadAnswer
@@ -57,58 +57,61 @@ interface Renewal {
 }
 
 /**
- * Knows when each lease ends, while this node leads. An expiry is an entry, which names the leases that are over. Time is that of
- * this node's monotonic clock.
+ * Tracks when each lease expires while this node is the leader. An expiry is a log entry that lists the expired
+ * leases. Time comes from this node's monotonic clock.
  *
- * A new leader gives a short lease its full time again, so its renewals need no entry. A long lease might never expire that way. So
- * the leader stamps it with the cluster time, once after its grant and with each renewal, and a new leader deducts the cluster time
- * that has passed since. Cluster time is in the log anyway, so an idle lease costs nothing.
+ * A new leader restarts a short lease's full TTL, so renewing one needs no log entry. A long lease might never expire
+ * that way, so the leader stamps it with the cluster time, once after it is granted and on each renewal, and a new
+ * leader subtracts the cluster time that has elapsed since. Cluster time is in the log anyway, so an idle lease costs
+ * nothing.
  *
- * A lease never ends early, because:
+ * A lease never expires early, because:
  *
- * - A renewal is answered like a linearizable read: after a majority has confirmed that this node still leads. So every later
- *   leader was elected after the renewal was sent.
- * - The renewal of a long lease is answered only once its new stamp is committed. Cluster time counts no interval twice, and is
- *   discounted by CLOCK_DRIFT, because other clocks have measured it.
- * - While an expiry of a lease is in the log, its renewals wait for the outcome. Expiries and stamps of earlier leaders are applied
- *   by then: a leader begins once it has applied an entry of its own term.
+ * - A renewal is acknowledged like a linearizable read, after a majority has confirmed that this node is still the
+ *   leader. Any later leader was therefore elected after the renewal was sent.
+ * - The renewal of a long lease is acknowledged only once its new stamp is committed. Cluster time never counts an
+ *   interval twice, and is discounted by CLOCK_DRIFT because other clocks measured it.
+ * - While a lease's expiry is in the log, its renewals wait for the outcome. Expiries and stamps from earlier leaders
+ *   have been applied by then, because a leader starts only after applying an entry from its own term.
  */
 export class LeaseKeeper {
   readonly #parts: LeaseParts
   readonly #status: () => RoleStatus
   readonly #notLeader: () => ErrorDetail
-  /** The term that the queue is for; 0 while this node does not lead. */
+  /** The term that the queue belongs to, or 0 while this node is not the leader. */
   #term: Term = 0
   #queue = new ExpiryQueue()
-  /** The leases that this leader has found in the state, and has not looked at yet. */
+  /** Existing leases that this leader has not processed yet. */
   #inherited: Iterator<HeldLease> | undefined
-  /** The leases that were granted since the last check. */
+  /** Leases granted since the last check. */
   #granted: HeldLease[] = []
   #checkedAt = -Infinity
-  /** True if the last check has left work. */
+  /** True if the last check left work undone. */
   #isBehind = false
-  /** The time that does not count, in milliseconds. */
+  /** Time that does not count toward TTLs, in milliseconds. */
   #pausedMs = 0
   #isStandby = false
   /** True if the feature level allows stamps. */
   #stamps = false
-  /** The leases whose expiry is in the log, and not applied yet. */
+  /** Leases whose expiry is in the log but not yet applied. */
   readonly #ending = new Set<HeldLease>()
-  /** Renewals of such leases. */
+  /** Renewals waiting for the outcome of those expiries. */
   #undecided: [PendingRead, LeaseQuery][] = []
-  /** One batch of renewals is in the log at a time. These wait for the next. */
+  /** Only one batch of renewals is in the log at a time. These wait for the next batch. */
   #renewals: Renewal[] = []
   #waitingLeases = 0
   #isRenewing = false
 
-  /** @param notLeader the refusal of a request that only the leader can answer */
+  /** @param notLeader returns the error for a request that only the leader can serve */
   constructor(parts: LeaseParts, status: () => RoleStatus, notLeader: () => ErrorDetail) {
     this.#parts = parts
     this.#status = status
     this.#notLeader = notLeader
   }
 
-  /** The entries that stamp new long leases, and end those whose time is over. Call it regularly: it throttles itself. */
+  /**
+   * Returns the entries that stamp new long leases and remove expired ones. Call it regularly; it throttles itself.
+   */
   due(): readonly PendingWrite[] {
     const { clock, state } = this.#parts
     const time = clock.now()
@@ -116,7 +119,7 @@ export class LeaseKeeper {
     const passed = Math.max(0, time - this.#checkedAt)
     this.#checkedAt = time
     if (state.machine.isBusy) {
-      // Renewals have to wait meanwhile, so this time does not count.
+      // Renewals are blocked in the meantime, so this time does not count.
       this.#pausedMs += passed
       return []
     }
@@ -130,7 +133,7 @@ export class LeaseKeeper {
     ]
   }
 
-  /** Answers a question about leases, or a renewal. A majority must have confirmed that this node leads. */
+  /** Serves a lease query or renewal. A majority must already have confirmed that this node is the leader. */
   answer(read: PendingRead, query: LeaseQuery): void {
     const { state, maxResponseBytes } = this.#parts
     if (!this.#leads()) return read.fail(this.#notLeader())
@@ -145,7 +148,7 @@ export class LeaseKeeper {
       this.#undecided.push([read, query])
       return
     }
-    // This is the limit for a single lease. But a request can name many leases, and each of them many times.
+    // This is the limit for a single lease, but a request can list many leases, and each of them repeatedly.
     const size = query.keys ? found.reduce((sum, lease) => sum + (lease?.size ?? 0), 0) : 0
     if (size > KV_LIMITS.maxLeaseBytes) return read.fail(invalid(TOO_MANY_KEYS))
     const denied = this.#refusalOf(query, found, read.user)
@@ -184,7 +187,7 @@ export class LeaseKeeper {
     return { found, more: false }
   }
 
-  /** The refusal of a question about these leases, or of their renewal; undefined if the user may ask it. */
+  /** Returns the error if the user may not query or renew these leases; otherwise undefined. */
   #refusalOf(
     { keys, renew, leases, etcdRules }: LeaseQuery,
     found: readonly (HeldLease | undefined)[],
@@ -208,7 +211,7 @@ export class LeaseKeeper {
     return this.#parts.clock.now() - this.#pausedMs
   }
 
-  /** True if this node leads and knows all that earlier leaders did. */
+  /** True if this node is the leader and has applied everything from earlier terms. */
   #leads(): boolean {
     const { role, term } = this.#status()
     const { machine } = this.#parts.state
@@ -220,7 +223,7 @@ export class LeaseKeeper {
     const stamps = machine.featureLevel >= Level.Identity
     const isNewTerm = term !== this.#term
     if (isNewTerm) this.#ending.clear()
-    // After a promotion, too, the leases start over.
+    // Leases also restart after a standby is promoted.
     if (isNewTerm || (this.#isStandby && !isStandby)) this.#reset(term)
     else if (stamps && !this.#stamps) this.#inherited = machine.leases.all()
     this.#isStandby = isStandby
@@ -245,7 +248,7 @@ export class LeaseKeeper {
     removed: (lease: HeldLease): void => this.#queue.delete(lease),
   }
 
-  /** Starts the time of a lease, unless it is running. */
+  /** Starts a lease's timer, unless it is already running. */
   #track(lease: HeldLease, now: number): void {
     if (this.#queue.has(lease) || this.#ending.has(lease)) return
     const { clusterTimeMs } = this.#parts.state.machine
@@ -253,11 +256,11 @@ export class LeaseKeeper {
     this.#queue.set(lease, now + lease.ttlMs - passed * (1 - CLOCK_DRIFT))
   }
 
-  /** Tracks the new leases, and some of the inherited ones. Returns those that lack their stamp. */
+  /** Starts tracking the new leases and some of the inherited ones. Returns those that still need a stamp. */
   #takeNew(now: number): HeldLease[] {
     const found = new Set(this.#granted.filter((lease) => this.#exists(lease)))
     this.#granted = []
-    // The iterator reaches the new leases, too, and must outpace them.
+    // The iterator also yields new leases, so it must advance faster than they are granted.
     for (let left = MAX_IN_CHECK + found.size; this.#inherited !== undefined && left > 0; left--) {
       const next = this.#inherited.next()
       if (next.done === true) this.#inherited = undefined
@@ -295,7 +298,7 @@ export class LeaseKeeper {
       succeed: () => {
         for (const lease of leases) {
           this.#ending.delete(lease)
-          // Its keys were too many for this entry.
+          // It had too many keys to fit in this entry.
           if (this.#exists(lease)) this.#queue.set(lease, lease.endsAt)
         }
         for (const [read, query] of this.#takeUndecided()) this.answer(read, query)
@@ -327,7 +330,7 @@ export class LeaseKeeper {
     const data = encodeExpiry({
       decidedAt: this.#parts.state.machine.applied.index,
       leases: [],
-      // The time is rounded up, and never 0.
+      // Rounded up, and never 0.
       renewed: { leases: leases.map(({ id }) => id), atMs: this.#parts.clusterTime() + 1 },
     })
     return ownEntry(EntryKind.Expiry, data)
@@ -355,7 +358,7 @@ export class LeaseKeeper {
       },
     }
     const parts = inEntries([...new Set(batch.flatMap(({ leases }) => leases))])
-    // A leader's own entries keep their order, so the last one stands for all.
+    // A leader's own entries stay in order, so it is enough to wait for the last one.
     for (const part of parts)
       this.#parts.propose({ ...this.#stamp(part), ...(part === parts.at(-1) && { request }) })
   }

@@ -1,11 +1,14 @@
 import type { Logger } from 'pino'
 import { KV_LIMITS } from '../kv/limits.ts'
 
-/** The parts of the limit at which the warning is given and withdrawn. They differ, so that the log is not flooded. */
+/** The fractions of the limit at which the warning is raised and cleared. They differ to avoid flooding the log. */
 const WARN_AT = 0.8
 const CLEAR_AT = 0.75
 
-/** Returns a function to call regularly with the number of leases. It logs when they approach their limit, and when that is over. */
+/**
+ * Returns a function to call regularly with the lease count. It logs when the count nears the limit, and when it
+ * drops again.
+ */
 export function leaseLimitWarning(logger: Pick<Logger, 'warn' | 'info'>): (leases: number) => void {
   const { maxLeases } = KV_LIMITS
   let wasNear = false

@@ -16,17 +16,17 @@ import type { StateStore } from '../storage/state/state-store.ts'
 import { audited } from './audit.ts'
 import { Members } from './members.ts'
 
-/** The content of a data directory, read and verified. A replica is made of it. */
+/** The verified contents of a data directory, from which a replica is built. */
 export interface LoadedReplica {
   readonly members: Members
-  /** The configuration while the log has none. */
+  /** The configuration to use until the log contains one. */
   readonly initial: Configuration
   readonly directory: DataDirectory
   readonly machine: StateMachine
   readonly recovered: RecoveredLog
-  /** Loads the state machine from another state store, such as that of a snapshot. */
+  /** Loads the state machine from another state store, such as a snapshot's. */
   readonly restore: (store: StateStore) => Promise<StateMachine>
-  /** Logs the progress of the start. */
+  /** Logs startup progress. */
   readonly progress: ReportProgress
 }
 
@@ -34,21 +34,21 @@ export interface LoadOptions {
   readonly disk: Disk
   readonly clock: Clock
   readonly logger: Logger
-  /** Chooses the incarnation at the first start. Default: a random one. */
+  /** Picks the incarnation on first start. Default: a random one. */
   readonly drawIncarnation?: () => number
-  /** Finds the cluster that a new node joins. Default: it founds one, together with the peers of its configuration. */
+  /** Finds the cluster for a new node to join. Default: the node forms a new cluster with its configured peers. */
   readonly join?: (() => Promise<ClusterToJoin>) | undefined
-  /** The limits of the state machine. They must be the same on every node. Default: `KV_LIMITS`. */
+  /** The state machine's limits, which must be the same on every node. Default: `KV_LIMITS`. */
   readonly limits?: KvLimits
-  /** Sizes for the state machine; `cacheBytes` comes from the settings. Default: `KV_TUNING`. */
+  /** Tuning for the state machine; `cacheBytes` comes from the config. Default: `KV_TUNING`. */
   readonly tuning?: Omit<KvTuning, 'cacheBytes'>
-  /** Logs the progress of the start. Default: a new one that begins now. */
+  /** Logs startup progress. Default: a new reporter that starts now. */
   readonly progress?: ReportProgress
 }
 
 /**
- * Opens the node's data directory and verifies it: first the checkpoint of the state, then the whole log, then that the
- * two match. If the directory cannot be used, closes it and throws a StopError.
+ * Opens and verifies the node's data directory: first the state checkpoint, then the whole log, then that the two
+ * match. If the directory is unusable, closes it and throws a StopError.
  */
 export async function loadReplica(config: NodeConfig, options: LoadOptions): Promise<LoadedReplica> {
   const { disk, clock, logger } = options
@@ -82,7 +82,7 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
     checkAnchor(machine.applied, recovered, directory.path)
     const configurations = allConfigurations(machine, recovered)
     const { joined, alone } = directory.identity
-    // A node that was made into a new cluster has left the founders behind.
+    // A node that was recovered as a new single-node cluster no longer has the founders as members.
     const initial = joined ?? configurationOf(alone ? [config.id] : founders)
     return {
       members: new Members(
@@ -103,7 +103,7 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
   }
 }
 
-/** The configuration that the state has, whose entry may have been cut, and the later ones in the log. */
+/** Returns the state's configuration, whose entry may have been trimmed, followed by the later ones in the log. */
 function allConfigurations(machine: StateMachine, log: RecoveredLog): readonly PlacedConfiguration[] {
   const { configuration } = machine
   if (configuration === undefined) return log.configurations
@@ -114,13 +114,13 @@ function addressesIn({ contacts }: Configuration): ReadonlyMap<NodeId, string> {
   return new Map([...contacts].map(([id, { peerAddress }]) => [id, peerAddress]))
 }
 
-/** The progress of a start is logged at this interval, in milliseconds. A quicker start logs nothing. */
+/** How often startup progress is logged, in milliseconds. A faster startup logs nothing. */
 const EVERY_MS = 1000
 
-/** Reports that `done` of `total` is done. `doing` names the work, such as `reading the log`. */
+/** Reports that `done` out of `total` is complete. `activity` describes the work, such as `reading the log`. */
 export type ReportProgress = (doing: string, done: number, total: number) => void
 
-/** Logs the progress of a start that takes long. */
+/** Logs the progress of a slow startup. */
 export function startProgress(clock: Clock, logger: Logger): ReportProgress {
   const began = clock.now()
   let loggedAt = began
@@ -130,7 +130,7 @@ export function startProgress(clock: Clock, logger: Logger): ReportProgress {
     if (now - loggedAt < EVERY_MS) return
     const percent = total > 0 ? Math.min(100, Math.floor((100 * done) / total)) : 0
     const starting = `${doing}: ${percent}%`
-    // No progress, nothing to log: the node may be waiting for others.
+    // Log nothing without progress: the node may be waiting for its peers.
     if (starting === last) return
     last = starting
     loggedAt = now

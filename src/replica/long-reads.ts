@@ -6,23 +6,23 @@ import type { PendingRead } from './pending.ts'
 import { tooBusy } from './refusals.ts'
 import type { StateInForce } from './state/state-in-force.ts'
 
-/** A read searches this many bytes of history before the next read has its turn. */
+/** How many bytes of history a read scans before yielding to the next read. */
 const PIECE_BYTES = 256 * 1024
-/** The number of such pieces in one turn of the event loop. */
+/** The number of slices per event loop turn. */
 const PIECES = 4
-/** A turn ends early after this long, and a piece counts as its share of a millisecond at least. */
+/** A turn ends early after this long. Each slice is charged at least its share of one millisecond. */
 const TURN_MS = 2
 
-/** A read of a range begins with this many bytes. That is enough for most ranges. */
+/** The size of a range read's first slice, which is enough for most ranges. */
 const FIRST_BYTES = 64 * 1024
 
-/** The most reads that may wait. Connections with only a few may exceed it, up to twice as many. */
+/** The maximum number of waiting reads. Connections with only a few reads may exceed it, up to double. */
 const MAX_WAITING = 1000
 const MODEST_WAITING = 16
 
 /**
- * The number of reads that take turns. The others wait, because each one in progress holds up to 4 MiB of its answer. The first
- * read of a connection may exceed it, up to twice as many.
+ * The number of reads that run concurrently. The rest wait, because each running read holds up to 4 MiB of its
+ * response. A connection's first read may exceed the limit, up to double.
  */
 const AT_A_TIME = 8
 
@@ -33,23 +33,23 @@ interface Waiting {
 
 export interface LongReadParts {
   readonly state: StateInForce
-  /** A client reads page by page at this revision. */
+  /** A client is paging through this revision. */
   scanned(revision: number): void
-  /** History cannot be read. Then the node must stop. */
+  /** Called if history cannot be read. The node must then stop. */
   failed(error: unknown): void
 }
 
 /**
- * The reads of older revisions and of ranges that have begun. Such a read may take long. So their connections take turns, piece
- * by piece, and hold up other work for about a millisecond at most. A revision never changes, so a read that was confirmed once
- * needs no second confirmation.
+ * In-progress reads of ranges and of older revisions. Such reads can be slow, so connections take turns, one slice at
+ * a time, and block other work for about a millisecond at most. A revision never changes, so a read needs to be
+ * confirmed only once.
  */
 export class LongReads {
   readonly #clock: Clock
   readonly #parts: LongReadParts
   readonly #running = new FairQueue<Waiting>()
   readonly #queued = new FairQueue<Waiting>()
-  /** The number of reads in both, by connection. */
+  /** The number of reads in both queues, per connection. */
   readonly #counts = new Map<unknown, number>()
   #scheduled = false
   #stopped: ErrorDetail | undefined
@@ -59,7 +59,10 @@ export class LongReads {
     this.#parts = parts
   }
 
-  /** Serves the read, at once if that is cheap. Passes on errors of the state; then the read was not answered. */
+  /**
+   * Serves the read, immediately if it is cheap. State machine errors propagate, and leave the request without a
+   * response.
+   */
   begin(read: PastRead | RangeRead, request: PendingRead): void {
     const waiting = { read, request }
     if (this.#stopped !== undefined) request.fail(this.#stopped)
@@ -67,18 +70,18 @@ export class LongReads {
     else this.#add(waiting)
   }
 
-  /** An entry was applied. The reads go on, if they had to wait for that. */
+  /** Resumes reads that were waiting for an entry to finish applying. */
   resume(): void {
     this.#schedule()
   }
 
-  /** Refuses all waiting reads, and all later ones. */
+  /** Fails all current and future reads. */
   stop(refusal: ErrorDetail): void {
     this.#stopped ??= refusal
     this.interrupt(this.#stopped)
   }
 
-  /** Refuses all waiting reads, because the state that they were reading was replaced. */
+  /** Fails all current reads, because the state they were reading has been replaced. */
   interrupt(refusal: ErrorDetail): void {
     this.#counts.clear()
     for (const each of [...this.#running.clear(), ...this.#queued.clear()]) each.request.fail(refusal)
@@ -95,7 +98,7 @@ export class LongReads {
     this.#schedule()
   }
 
-  /** A read has ended, and makes room for another. */
+  /** Removes a finished read, which makes room for another. */
   #remove({ request: { connection } }: Waiting): void {
     const own = this.#counts.get(connection) ?? 0
     if (own > 1) this.#counts.set(connection, own - 1)
@@ -105,7 +108,7 @@ export class LongReads {
       this.#queued.charge(1)
       this.#running.push(next.request.connection, next)
     }
-    // Forgets the connections that have gone.
+    // Drop the bookkeeping for connections that are gone.
     for (const queue of [this.#running, this.#queued]) if (queue.size === 0) queue.clear()
   }
 
@@ -126,10 +129,10 @@ export class LongReads {
       const { read, request } = next
       let found: ReturnType<typeof read.advance>
       try {
-        // Nothing is read for a client that has gone, or that would not get the answer.
+        // Read nothing for a client that has disconnected or could not receive the response.
         found = request.congested ? tooBusy() : read.advance(PIECE_BYTES)
       } catch (error) {
-        // All reads are answered when the node stops.
+        // Put it back: stopping the node fails all queued reads.
         running.push(request.connection, next)
         return this.#parts.failed(error)
       }
@@ -146,7 +149,7 @@ export class LongReads {
     this.#schedule()
   }
 
-  /** Answers the request if the read has finished. Returns whether it has. */
+  /** Responds if the read has finished, and returns whether it has. */
   #answer({ request }: Waiting, found: ReturnType<(PastRead | RangeRead)['advance']>): boolean {
     if (found === undefined) return false
     if ('code' in found) request.fail(found)

@@ -31,21 +31,21 @@ export interface MemberChangesParts {
   readonly raft: { view(): NodeView }
   readonly peers: {
     view(): readonly PeerView[]
-    /** The new data directory with which a member has tried to come back; undefined if it has not. */
+    /** The identity of the new data directory that a member tried to rejoin with, if any. */
     renewed(id: NodeId): PeerIdentity | undefined
   }
   readonly clientAddressOf: (id: NodeId) => string
-  /** The incarnation of a node as this one has met it; undefined if it has not. */
+  /** The incarnation that this node has seen for a node, or undefined if it has never seen it. */
   readonly incarnationOf: (id: NodeId) => number | undefined
 }
 
 interface Waiting {
   readonly index: LogIndex
-  /** Called without an error when the change is committed. */
+  /** Called without an error once the change is committed. */
   readonly done: (error?: ErrorDetail) => void
 }
 
-/** Changes the members for operators, at the leader. Refuses changes that would endanger the cluster. */
+/** Carries out operators' membership changes on the leader. Refuses changes that would endanger the cluster. */
 export class MemberChanges {
   readonly #parts: MemberChangesParts
   #waiting: Waiting[] = []
@@ -57,8 +57,8 @@ export class MemberChanges {
   }
 
   /**
-   * Makes all changes at once. Resolves when they are committed; to an error if they are not. Requests take turns, because
-   * only one change can be under way.
+   * Makes all changes atomically. Resolves to undefined once they are committed, or to an error. Requests are
+   * serialized, because only one change can be in progress at a time.
    */
   change(request: MembersRequest): Promise<ErrorDetail | undefined> {
     const turn = this.#last.then(() => this.#change(request))
@@ -90,19 +90,19 @@ export class MemberChanges {
     })
   }
 
-  /** This node no longer leads. The next leader may finish the changes, or drop them. */
+  /** Call when this node loses leadership. The next leader may complete or discard the pending changes. */
   leadershipLost(): void {
     const lost = leadershipLost('this node lost leadership')
     for (const { done } of this.#waiting.splice(0)) done(lost)
   }
 
-  /** The addresses at which clients reach the members, as far as they are known. */
+  /** The members' client addresses, where known. */
   clientAddresses(): readonly string[] {
     const { clientAddressOf, members } = this.#parts
     return members.ids.map(clientAddressOf).filter((address) => address !== '')
   }
 
-  /** All members, as this node sees them. */
+  /** All members, as seen by this node. */
   list(): readonly MemberStatus[] {
     const { clientAddressOf, members, raft } = this.#parts
     const { leader } = raft.view()
@@ -117,8 +117,9 @@ export class MemberChanges {
   }
 
   /**
-   * The reason why members cannot be changed yet, if there is one. Before the feature level allows it, all who stay members must
-   * be connected and know it. So a node that is lost for ever can be removed, although it keeps the level down.
+   * Returns the reason why the membership cannot be changed yet, if any. Until the feature level allows changes, all
+   * remaining members must be connected and support them. This lets a permanently lost node be removed even though it
+   * holds the level back.
    */
   #tooEarly(after: Configuration): string | undefined {
     const { levels } = this.#parts
@@ -144,7 +145,7 @@ export class MemberChanges {
     }
   }
 
-  /** A change as the core takes it, or the reason why it makes no sense. */
+  /** Converts a requested change to the core's form, or returns the reason why it is invalid. */
   #read({ action, id, ...given }: MemberChangeRequest): MemberChange | string {
     const { members, peers } = this.#parts
     const type = MEMBER_ACTIONS.find((known) => known === action)
@@ -155,7 +156,7 @@ export class MemberChanges {
     if (known === undefined && type !== 'learner') return `${id} is not a member`
     if (known === undefined && given.peerAddress === '')
       return `missing peer address for ${id}`
-    // An address that was never set stays out of the configuration: each node uses the one in its own settings.
+    // An address that was never set stays out of the configuration: each node uses the one from its own settings.
     const kept = members.configuration.contacts.get(id)
     const contact: Contact = {
       incarnation: given.incarnation || (kept?.incarnation ?? 0),
@@ -169,7 +170,7 @@ export class MemberChanges {
     const met = kept?.incarnation || this.#parts.incarnationOf(id)
     if (type === 'update' && given.incarnation !== 0 && met !== undefined && given.incarnation !== met)
       return `the node claiming to be ${id} has a different data directory than that member`
-    // A newcomer says its incarnation. A member was asked when it connected.
+    // A joining node reports its incarnation. An existing member's feature level was checked when it connected.
     const isNewcomer = given.incarnation !== 0 && type !== 'update'
     const tooOld = isNewcomer ? this.#parts.levels.refusalOf(id, given.featureLevel) : undefined
     if (tooOld !== undefined) return tooOld
@@ -182,8 +183,8 @@ export class MemberChanges {
   }
 
   /**
-   * Records the disks of voters that the configuration does not name yet: the founders. They know each other, but a node that
-   * joins later may not have met them all. It would trust an empty disk under the id of one.
+   * Records the incarnations that the configuration still lacks, which are the founders'. Founders know each other,
+   * but a node that joins later may not have seen them all, and would trust an empty disk under a founder's id.
    */
   #unrecorded({ voters, contacts }: Configuration): MemberChange[] {
     return voters.flatMap((id) => {
@@ -194,7 +195,10 @@ export class MemberChanges {
     })
   }
 
-  /** Removes members that were only announced by the address of a node that joins now: it is that node. */
+  /**
+   * Removes placeholder members that were announced only by the address of the node now joining, since they are that
+   * node.
+   */
   #announced(change: MemberChange): MemberChange[] {
     if (change.type !== 'learner') return []
     const { learners, contacts } = this.#parts.members.configuration
@@ -206,7 +210,10 @@ export class MemberChanges {
     return learners.filter(isMeant).map((id) => ({ type: 'remove', id }))
   }
 
-  /** A node that joins must not push out the member that has its id, unless that is itself, or was only announced. */
+  /**
+   * A joining node must not displace the member with its id, unless it is that member or the member is only a
+   * placeholder.
+   */
   #mayJoin(id: NodeId, incarnation: number): boolean {
     const { configuration } = this.#parts.members
     const known = configuration.contacts.get(id)?.incarnation ?? 0
@@ -226,31 +233,31 @@ export class MemberChanges {
   }
 }
 
-/** To repeat a change does nothing. */
+/** Detects a repeated change, which is a no-op. */
 function isSame(before: Configuration, after: Configuration): boolean {
   return Buffer.compare(configurationCodec.encode(before), configurationCodec.encode(after)) === 0
 }
 
-/** Translates a refusal of the algorithm, which knows no codes. */
+/** Converts a refusal from the core, which has no error codes. */
 function refused({ reason, retryable }: Refusal): ErrorDetail {
   return retryable ? refusal('UNAVAILABLE', reason) : invalid(reason)
 }
 
 const DANGER = 'that would endanger the cluster'
 
-/** A learner is promoted only if it lacks at most this many entries of the leader's log. */
+/** A learner is promoted only if it is at most this many entries behind the leader. */
 const MOST_BEHIND = 1000
 
-/** A member as the leader sees it. */
+/** A member's connection and replication status, as seen by the leader. */
 export interface Standing {
   readonly connected: boolean
-  /** The number of entries in the leader's log that are not known to be on the member's disk. */
+  /** The number of entries in the leader's log that the member is not known to have persisted. */
   readonly entriesBehind: LogIndex
 }
 
 /**
- * The refusal of a change of members that would endanger the cluster; undefined if it would not. A change is dangerous if it
- * leaves no majority that works, or if it takes away reserves while another change is not finished.
+ * Returns an error if a membership change would endanger the cluster; otherwise undefined. A change is unsafe if it
+ * leaves no working majority, or if it reduces fault tolerance while an earlier change is unfinished.
  */
 export function dangerOf(
   before: Configuration,

@@ -8,8 +8,8 @@ import {
 import type { LogIndex, NodeId } from '../raft/types.ts'
 
 /**
- * The members of the cluster, one live object for everybody. Ask it each time instead of keeping a copy, because members change.
- * A node that is being removed stays here until that is committed, because the cluster may still need it.
+ * The cluster's members, as one shared live object. Query it each time instead of keeping a copy, because membership
+ * changes. A node being removed stays listed until the removal is committed, because the cluster may still need it.
  */
 export class Members {
   readonly self: NodeId
@@ -23,8 +23,8 @@ export class Members {
   readonly #listeners: (() => void)[] = []
 
   /**
-   * @param addresses the addresses of other nodes with which this one was started. They count for members without an address
-   *   in the configuration: founders, unless an operator has set one since.
+   * @param addresses the peer addresses this node was started with. They apply to members that have no address in the
+   *   configuration: the founders, unless an operator has since set one.
    */
   constructor(self: NodeId, configuration: Configuration, addresses: ReadonlyMap<NodeId, string>) {
     this.self = self
@@ -32,39 +32,39 @@ export class Members {
     this.#take([configuration])
   }
 
-  /** The index of the configuration in force; 0 for the initial one. */
+  /** The log index of the current configuration, or 0 for the initial one. */
   get index(): LogIndex {
     return this.#index
   }
 
-  /** True until the configuration in force is committed and not joint. */
+  /** True until the current configuration is committed and not joint. */
   get isChanging(): boolean {
     return this.#unsettled
   }
 
-  /** The configuration in force. */
+  /** The current configuration. */
   get configuration(): Configuration {
     return this.#configuration
   }
 
-  /** The other nodes, with the addresses of their ports for nodes (`host:port`). */
+  /** The other nodes and their peer addresses (`host:port`). */
   get others(): ReadonlyMap<NodeId, string> {
     return this.#others
   }
 
-  /** All members, this node included if it is one. */
+  /** All members, including this node if it is one. */
   get ids(): readonly NodeId[] {
     return [...this.#contacts.keys()]
   }
 
-  /** The addresses and the incarnation of a member; undefined if `id` is not a member. */
+  /** Returns a member's addresses and incarnation, or undefined if `id` is not a member. */
   contactOf(id: NodeId): Contact | undefined {
     return this.#contacts.get(id)
   }
 
   /**
-   * The incarnation of a member's data directory; 0 if the cluster does not know it. It changes only when that is committed.
-   * Otherwise a new directory could count as the old one if the change is lost.
+   * Returns the incarnation of a member's data directory, or 0 if the cluster does not know it. Only committed
+   * changes count: otherwise a new directory could pass for the old one if the change were lost.
    */
   incarnationOf(id: NodeId): number {
     return this.#committed.contacts.get(id)?.incarnation ?? 0
@@ -75,7 +75,7 @@ export class Members {
     this.#listeners.push(listener)
   }
 
-  /** Takes the configurations that may still count, the one in force last. */
+  /** Updates the members from the configurations that may still apply. The current one is last. */
   changed(configurations: readonly PlacedConfiguration[]): void {
     const inForce = configurations.at(-1)!
     this.#index = inForce.index
@@ -104,5 +104,5 @@ export class Members {
   }
 }
 
-/** The contact of a member of which nothing is known. */
+/** The contact details of a member about which nothing is known. */
 export const NO_CONTACT: Contact = Object.freeze({ incarnation: 0, peerAddress: '', clientAddress: '' })

@@ -6,25 +6,25 @@ import type { Holding } from '../wire/fast-writes.ts'
 import type { ReadAnswer, ReadRequest } from '../wire/reads.ts'
 
 /**
- * A request, as far as the replica needs to know it. Exactly one of `succeed` and `fail` is called, once. Not a promise, because
- * there are tens of thousands per second.
+ * The replica's view of a request. Exactly one of `succeed` and `fail` is called, exactly once. It is not a promise,
+ * because there are tens of thousands per second.
  */
 export interface Pending<Result> {
-  /** Undefined if the request names no user, or if there are none. */
+  /** Undefined if the request has no user, or the cluster has no users. */
   readonly user?: string | undefined
-  /** The connection that it came on. The replica shares its time and its queues between them. */
+  /** The connection it arrived on. The replica shares its time and queues fairly between connections. */
   readonly connection?: number | string | undefined
-  /** True if a read should be refused: the client is gone, or has left too many bytes unread. */
+  /** True if a read should be refused, because the client is gone or has too many unread bytes. */
   readonly congested?: boolean
-  /** True if another node waits for this write's commit, and learns of it only from Raft's messages. */
+  /** True if another node is waiting for this write to commit, and can only find out from Raft messages. */
   readonly needsCommitNews?: boolean
-  /** Set by the replica: the entry of a write, once it has one. */
+  /** Set by the replica: a write's log index, once it has one. */
   index?: LogIndex
-  /** Set by the replica: when it was confirmed that the state is current enough for a read. */
+  /** Set by the replica: when the state was confirmed to be current enough for a read. */
   confirmedAt?: number
   succeed(result: Result): void
   fail(error: ErrorDetail): void
-  /** The leader has this fast write on its disk. The result follows later. */
+  /** Called when the leader has persisted this fast write. The result follows later. */
   held?(holding: Holding): void
 }
 
@@ -33,34 +33,37 @@ export interface PendingRead extends Pending<ReadAnswer> {
   readonly body: LocalRead
 }
 
-/** A read with what only this node gets to know of it. */
+/** A read with additional options that never leave this node. */
 export interface LocalRead extends ReadRequest {
-  /** Asks for a smaller page of a range than the largest answer, in bytes. */
+  /** Limits a range page to this many bytes, below the maximum response size. */
   readonly pageBytes?: number
 }
 
-/** The session of the entries that a leader proposes on its own account. No client has it. */
+/** The session for entries that the leader itself proposes. It is never assigned to a client. */
 export const OWN_SESSION = 0
 
 /** An entry to append to the log. */
 export interface PendingWrite extends Proposal {
-  /** Gets the result once the entry is applied. Default: nobody waits for it. */
+  /** Receives the result once the entry is applied. Default: the result is discarded. */
   readonly request?: Pending<CommandResult>
-  /** It is refused while the disk is nearly full. Default: no, because it takes next to nothing or frees some. */
+  /**
+   * If true, the write is refused while the disk is nearly full. Default: false, for writes that need almost no space
+   * or free some.
+   */
   readonly takesSpace?: boolean
-  /** What it does, if it is a command. Overwrites are allowed while memory is low. */
+  /** The operation, if this is a command. Used to allow overwrites while memory is low. */
   readonly operation?: Operation
-  /** Writes of one session go into the log in the order in which they came. Default: it has none. */
+  /** Writes in the same session are appended in arrival order. Default: no session. */
   readonly session?: number | undefined
-  /** The feature level that it needs. Default: the first one. */
+  /** The required feature level. Default: the lowest. */
   readonly featureLevel?: number
-  /** After it, other users may do other things. */
+  /** True if the write may change users' permissions. */
   readonly changesRights?: boolean
-  /** Given if the client wants to know when it counts as done. */
+  /** Set if the client requested a fast write. */
   readonly fast?: FastWrite | undefined
 }
 
-/** An entry that the leader proposes on its own account. Such entries keep their order, like the writes of one session. */
+/** Creates an entry that the leader itself proposes. Such entries stay in order, like the writes of one session. */
 export function ownEntry(kind: EntryKind, data: Uint8Array): PendingWrite {
   return { kind, data, session: OWN_SESSION }
 }

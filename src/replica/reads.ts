@@ -15,50 +15,50 @@ import { copyRefusal } from '../kv/standby.ts'
 
 const NO_REST = Object.freeze({ more: false, count: 0 })
 
-/** Reads are served for this long before other work gets a turn, in milliseconds. Heartbeats must go out on time. */
+/** How long to serve reads before yielding to other work, in milliseconds. Heartbeats must go out on time. */
 const TURN_MS = 5
 
 export interface ReadParts {
   readonly state: StateInForce
   readonly clock: Clock
   readonly leases: Pick<LeaseKeeper, 'answer'>
-  /** The largest answer to a read of several keys, in bytes. */
+  /** The maximum size of a response to a multi-key read, in bytes. */
   readonly maxResponseBytes: number
-  /** The last entry that must be applied before this read is served; 0 if it need not wait. */
+  /** Returns the last entry that must be applied before this read is served, or 0 if it need not wait. */
   entryBefore(body: ReadRequest): LogIndex
-  /** A client reads page by page at this revision. */
+  /** A client is paging through this revision. */
   scanned(revision: number): void
-  /** The refusal of a read while the state cannot be read. */
+  /** Returns the error for reads while the state is unreadable. */
   unreadable(): ErrorDetail
-  /** Called if the state cannot be read in a later turn. Then the node must stop. */
+  /** Called if reading the state fails in a later turn. The node must then stop. */
   failed(error: unknown): void
 }
 
 /**
- * The reads that wait at a node.
+ * A node's pending reads.
  *
- * A linearizable read waits for a round to begin, and then for the core to confirm that this node's state is current
- * (§6.4). All reads that come in one turn of the event loop share a round. Reads for which the leader's lease is enough form
- * rounds of their own, which the core confirms at once while the lease holds. Confirmed reads are served in order. If that
- * takes more than a turn, the connections share the later turns by cost. Once confirmed, a read may be served from any later state, even if this node no
- * longer leads.
+ * A linearizable read waits for a round to start, and then for the core to confirm that this node's state is current
+ * (§6.4). All reads that arrive in the same event loop turn share a round. Lease reads form separate rounds, which
+ * the core confirms immediately while the leader's lease is valid. Confirmed reads are served in order. If that takes
+ * more than one turn, the later turns are shared between connections by cost. Once confirmed, a read may be served
+ * from any later state, even if this node is no longer the leader.
  */
 export class WaitingReads {
   readonly #parts: ReadParts
   readonly #long: LongReads
   #gathered: PendingRead[] = []
   #gatheredUnderLease: PendingRead[] = []
-  /** The reads of each round, by the id of its `readIndex` input. */
+  /** The reads in each round, keyed by the id of its `readIndex` input. */
   readonly #rounds = new ChurnMap<number, readonly PendingRead[]>()
   #unconfirmed = 0
-  /** Confirmed reads of keys with fast writes that are done, but not applied. */
+  /** Confirmed reads of keys with fast writes that are acknowledged but not yet applied. */
   #delayed: { readonly request: PendingRead; readonly upTo: LogIndex }[] = []
   #lastId = 0
-  /** The confirmed reads that are next, and those that did not fit into the turn in which they were confirmed. */
+  /** Confirmed reads to serve next, and those left over from the turn in which they were confirmed. */
   #ready: PendingRead[] = []
   readonly #backlog = new FairQueue<PendingRead>()
   #serving = false
-  /** The time spent on reads since other work last had a turn, in milliseconds. */
+  /** Time spent on reads since last yielding to other work, in milliseconds. */
   #servedMs = 0
 
   constructor(parts: ReadParts) {
@@ -66,22 +66,25 @@ export class WaitingReads {
     this.#long = new LongReads(parts.clock, parts)
   }
 
-  /** The number of reads that wait for a round to begin or end, or to be served. */
+  /** The number of reads waiting for a round to start or finish, or to be served. */
   get count(): number {
     return this.#unconfirmed + this.#delayed.length + this.ready
   }
 
-  /** True if linearizable reads have come since the last round began. */
+  /** True if linearizable reads have arrived since the last round started. */
   get due(): boolean {
     return this.#gathered.length + this.#gatheredUnderLease.length > 0
   }
 
-  /** The number of reads that only wait to be served. */
+  /** The number of reads that are ready to be served. */
   get ready(): number {
     return this.#ready.length + this.#backlog.size
   }
 
-  /** True if a read may exceed the limit of waiting reads a little, because it is not of a client that has caused that. */
+  /**
+   * True if a read may slightly exceed the limit on waiting reads: it is a renewal, or its client did not cause the
+   * backlog.
+   */
   isModest({ body, connection }: PendingRead): boolean {
     return (
       body.leases?.renew === true ||
@@ -89,7 +92,7 @@ export class WaitingReads {
     )
   }
 
-  /** Takes a read that has to be confirmed. */
+  /** Queues a read that needs confirmation. */
   add(request: PendingRead): void {
     this.#unconfirmed++
     if (request.body.consistency === 'lease' && request.body.leases === undefined)
@@ -97,7 +100,10 @@ export class WaitingReads {
     else this.#gathered.push(request)
   }
 
-  /** Begins rounds for the reads that have come since the last call. Returns their ids; undefined for one without reads. */
+  /**
+   * Starts rounds for the reads that arrived since the last call. Returns their ids, with undefined for an empty
+   * round.
+   */
   begin(): [confirmed: number | undefined, underLease: number | undefined] {
     const [requests, underLease] = [this.#gathered, this.#gatheredUnderLease]
     if (requests.length > 0) this.#gathered = []
@@ -116,7 +122,7 @@ export class WaitingReads {
     return id
   }
 
-  /** A round is confirmed. Passes on errors of the state; then all reads not yet served are refused. */
+  /** Serves a confirmed round. State machine errors propagate, after all unserved reads have been failed. */
   confirmed(id: number): void {
     const now = this.#parts.clock.now()
     for (const request of this.#take(id)) {
@@ -128,7 +134,7 @@ export class WaitingReads {
     this.#serve()
   }
 
-  /** Everything up to this entry is applied. Passes on errors of the state, like `confirmed`. */
+  /** Call when all entries up to `index` are applied. State machine errors propagate, as in `confirmed`. */
   applied(index: LogIndex): void {
     if (this.#delayed.length > 0) {
       const delayed = this.#delayed
@@ -139,20 +145,20 @@ export class WaitingReads {
     if (this.ready > 0) this.#serve()
   }
 
-  /** This node no longer leads. The next leader knows what the delayed reads have to show. */
+  /** Call when this node loses leadership. Only the next leader knows what the delayed reads must return. */
   refuseDelayed(refusal: ErrorDetail): void {
     const delayed = this.#delayed
     this.#delayed = []
     for (const { request } of delayed) request.fail(refusal)
   }
 
-  /** Takes a read that needs no confirmation. Passes on errors of the state, like `confirmed`. */
+  /** Serves a read that needs no confirmation. State machine errors propagate, as in `confirmed`. */
   serve(request: PendingRead): void {
     this.#ready.push(request)
     this.#serve()
   }
 
-  /** A round has failed. Its reads wait for another one. */
+  /** Queues the reads of a failed round for the next one. */
   again(id: number): void {
     const requests = this.#take(id)
     this.#unconfirmed += requests.length
@@ -163,7 +169,7 @@ export class WaitingReads {
     for (const request of this.#take(id)) request.fail(refusal)
   }
 
-  /** Refuses all waiting reads, because this node is stopping. */
+  /** Fails all pending reads, because this node is stopping. */
   stop(refusal: ErrorDetail): void {
     this.#long.stop(refusal)
     this.refuseDelayed(refusal)
@@ -175,10 +181,10 @@ export class WaitingReads {
     for (const requests of all) for (const request of requests) request.fail(refusal)
   }
 
-  /** A snapshot has replaced the state. Refuses reads of the past that have begun: clients must send them again. */
+  /** Call when a snapshot has replaced the state. Fails the long reads in progress, which clients must retry. */
   stateReplaced(): void {
     this.#long.interrupt(stateReplaced())
-    // They may have waited for an entry that the other state has.
+    // These may have been waiting for an entry that the new state already includes.
     if (this.ready > 0) this.#parts.clock.soon(this.#nextTurn)
   }
 
@@ -189,14 +195,14 @@ export class WaitingReads {
     return requests
   }
 
-  /** Removes and returns the confirmed reads that are not served yet. */
+  /** Removes and returns the confirmed reads that have not been served yet. */
   #takeReady(): PendingRead[] {
     return [...this.#backlog.clear(), ...this.#ready.splice(0)]
   }
 
   /**
-   * Serves confirmed reads until the turn is over. The rest waits for the next turn. While an entry is applied that takes several
-   * turns, all wait for its end.
+   * Serves confirmed reads until the time slice is used up; the rest wait for the next turn. While an entry is being
+   * applied over several turns, all reads wait for it to finish.
    */
   #serve(): void {
     const { clock, state } = this.#parts
@@ -213,7 +219,7 @@ export class WaitingReads {
         request = ready[next]
         if (request !== undefined) {
           next++
-          // A renewal never waits, because its lease might end meanwhile.
+          // A renewal never waits, because its lease could expire in the meantime.
           if (!(hasTime && backlog.size === 0) && request.body.leases?.renew !== true) {
             backlog.push(request.connection, request)
             continue
@@ -239,7 +245,7 @@ export class WaitingReads {
     }
   }
 
-  /** Passes on errors of the state; then the read is not answered. */
+  /** State machine errors propagate, and leave the request without a response. */
   #answer(request: PendingRead): void {
     const { body, user } = request
     const { keys, range, leases, revision } = body
@@ -278,11 +284,11 @@ export class WaitingReads {
 }
 
 /**
- * The current entry of each key, in the order of the keys; undefined for a key that does not exist. Passes on errors of
- * the state.
+ * Returns the current entry for each key, in order, with undefined for keys that do not exist. State machine errors
+ * propagate.
  *
- * @param maxBytes the most bytes that the answer may have. There is no limit for a single key.
- * @returns undefined as soon as the answer would be larger. The remaining keys are not read.
+ * @param maxBytes the maximum response size. It does not apply to a single key.
+ * @returns undefined as soon as the response would exceed the limit. The remaining keys are not read.
  */
 export function presentOfAll(
   machine: StateMachine,

@@ -3,10 +3,10 @@ import type { RoleStatus } from '../raft/boundary.ts'
 import type { NodeId } from '../raft/types.ts'
 import { type ErrorDetail, refusal } from '../wire/error-detail.ts'
 
-/** Returns the address at which clients reach a node; '' if the node has not announced one yet. */
+/** Returns a node's client address, or '' if it has not announced one yet. */
 export type LeaderLookup = (id: NodeId) => string
 
-/** This node does not lead. Names the leader if one is known. Nothing was executed. */
+/** This node is not the leader. Includes a leader hint if one is known. Nothing was executed. */
 export function notLeader(
   status: RoleStatus,
   clientAddressOf: LeaderLookup,
@@ -21,7 +21,7 @@ export function notLeader(
   return { ...refusal('NOT_LEADER', `${reason}: the leader is ${leader}`), leader: hint }
 }
 
-/** The node stopped leading while the write was in its log. The next leader may commit the write or replace it. */
+/** The node lost leadership while the write was in its log. The next leader may commit or overwrite it. */
 export function leadershipLost(reason: string): ErrorDetail {
   return {
     code: 'UNAVAILABLE',
@@ -36,13 +36,13 @@ export function stateReplaced(): ErrorDetail {
   return refusal('UNAVAILABLE', "a snapshot replaced this node's state during the read: try again")
 }
 
-/** Too many requests are waiting, or too many bytes. */
+/** Too many requests or bytes are waiting. */
 export function tooBusy(): ErrorDetail {
   const message = 'too many requests are waiting at the leader: try again later, or send fewer at a time'
   return refusal('RESOURCE_EXHAUSTED', message)
 }
 
-/** Not all nodes know what the entry needs. */
+/** The entry requires a feature level that not all nodes support. */
 export function tooEarly(): ErrorDetail {
   const message = 'this feature requires all nodes to be connected and running a newer release of Balsa'
   return refusal('UNAVAILABLE', message)
@@ -51,7 +51,7 @@ export function tooEarly(): ErrorDetail {
 /**
  * Some nodes are low on disk space, and nothing can be committed without them.
  *
- * @param nodes the free space of each, in bytes
+ * @param nodes each node's free space, in bytes
  */
 export function lowSpace(nodes: readonly (readonly [NodeId, number])[], minFreeBytes: number): ErrorDetail {
   const left = nodes.map(([id, bytes]) => `${id} has ${mebibytes(bytes)} left`).join(', ')
@@ -62,9 +62,9 @@ export function lowSpace(nodes: readonly (readonly [NodeId, number])[], minFreeB
 }
 
 /**
- * The index fills the memory that a member has for it.
+ * The index has used up a member's memory budget.
  *
- * @param isFull true if history fills the rest, so that overwrites are refused too
+ * @param isFull true if history has used up the remainder, so that overwrites are refused too
  */
 export function lowMemory(id: NodeId, limitBytes: number, isFull: boolean): ErrorDetail {
   const message =
@@ -75,7 +75,7 @@ export function lowMemory(id: NodeId, limitBytes: number, isFull: boolean): Erro
   return { ...refusal('RESOURCE_EXHAUSTED', message), lasting: true }
 }
 
-/** Formats a number of bytes for people. */
+/** Formats a byte count in MiB. */
 export function mebibytes(bytes: number): string {
   return `${(bytes / (1024 * 1024)).toFixed(1)} MiB`
 }

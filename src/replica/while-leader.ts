@@ -2,12 +2,13 @@ import type { Mirroring } from '../wire/mirroring.ts'
 import type { Replica } from './replica.ts'
 
 /**
- * Runs `task` while this node leads and a setting is on. It starts once the node has applied an entry of its own term, and with
- * it everything that earlier leaders committed. Its signal is aborted when the term, the role or the setting changes, or the node
- * stops. The task starts and is aborted inside a replica event, so it must not call the driver synchronously.
+ * Runs `task` while this node is the leader and a setting is enabled. The task starts once the node has applied an
+ * entry from its own term, and therefore everything that earlier leaders committed. Its signal is aborted when the
+ * term, role or setting changes, or the node stops. The task is started and aborted inside a replica event, so it
+ * must not call the driver synchronously.
  *
  * @param settingOf returns undefined while the feature is off. Results are compared with `===`.
- * @returns the function that ends this for good
+ * @returns a function that stops the task permanently
  */
 export function whileLeader<Setting>(
   replica: Pick<Replica, 'events' | 'isStopping' | 'machine' | 'status'>,

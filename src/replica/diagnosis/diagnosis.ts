@@ -11,7 +11,7 @@ export interface DiagnosisParts {
   readonly log: SlowLog
   /** True if requests are traced. */
   readonly isTracing?: boolean
-  /** The CPU time that the process has used, in milliseconds. */
+  /** The CPU time used by the process, in milliseconds. */
   readonly cpuMs: () => number
 }
 
@@ -23,26 +23,26 @@ const UNLOGGED: ReadonlySet<Message['type']> = new Set([
   'readIndexReply',
 ])
 
-/** The times of entries that a leader has proposed together. All their requests waited for the same things. */
+/** Timings for entries that the leader proposed together. Their requests all waited for the same events. */
 export interface Batch {
   readonly first: LogIndex
   readonly last: LogIndex
   readonly writeId: number
   readonly proposedAt: number
   committedAt: number | undefined
-  /** When each node had the first of the entries on its disk, if that was before their commit. */
+  /** When each node persisted the first entry, if it did so before the commit. */
   readonly storedAt: Map<NodeId, number>
 }
 
 /**
- * Watches a driver and logs where its time goes. It changes nothing and sets no timers, so a node acts the same without it. It
- * listens only while there is a slow log, debug logging or tracing.
+ * Observes a driver and logs where it spends its time. It changes nothing and sets no timers, so a node behaves the
+ * same without it. It subscribes only while the slow log, debug logging or tracing is enabled.
  */
 export class Diagnosis {
   readonly #parts: DiagnosisParts
-  /** For each follower, the one append that is being timed. */
+  /** The append currently being timed for each follower. */
   readonly #rounds = new Map<NodeId, { readonly upTo: LogIndex; readonly sentAt: number }>()
-  /** The batches that are not applied yet, in the order of the log. */
+  /** Batches not yet applied, in log order. */
   readonly #batches: Batch[] = []
   #subscriptions: (() => void)[] = []
   #cpuMs = 0
@@ -54,7 +54,7 @@ export class Diagnosis {
     this.#subscribe()
   }
 
-  /** The batch with this entry, until it has been applied. */
+  /** Returns the batch that contains this entry, until it has been applied. */
   batchOf(index: LogIndex): Batch | undefined {
     return this.#batches.find(({ first, last }) => first <= index && index <= last)
   }
@@ -94,7 +94,7 @@ export class Diagnosis {
     }
     if (proposed !== undefined) {
       const { first, count } = proposed
-      // Those of an earlier term may have been replaced.
+      // Batches from an earlier term may have been overwritten.
       while (batches.length > 0 && batches.at(-1)!.last >= first) batches.pop()
       const last = first + count - 1
       batches.push({
@@ -112,7 +112,7 @@ export class Diagnosis {
     }
   }
 
-  /** A node has the batches on its disk whose `field` is at most `upTo`. */
+  /** Records that a node has persisted the batches whose `field` is at most `upTo`. */
   #stored(node: NodeId, field: 'first' | 'writeId', upTo: number, now: number): void {
     for (const batch of this.#batches) {
       if (batch[field] > upTo) break
@@ -126,7 +126,7 @@ export class Diagnosis {
     else log.debug('synced the log', { ms: rounded(ms) })
   }
 
-  /** The CPU time since the last tick tells a busy process from one that did not run. */
+  /** CPU time since the last tick distinguishes a busy process from one that was not scheduled. */
   #ticked(lateMs: number): void {
     const { cpuMs, log } = this.#parts
     const before = this.#cpuMs

@@ -3,26 +3,25 @@ import type { Clock } from '../../clock.ts'
 
 const WINDOW_MS = 1000
 
-/** The most lines of one kind in a window. A node that is slow already must not be kept busy by its log. */
+/** The maximum number of lines of one kind per window. Logging must not add load to a node that is already slow. */
 const MOST_LINES = Object.freeze({ warn: 1, debug: 20 })
 
-/** The things that can be slow. */
 export type SlowKind = 'request' | 'disk write' | 'round' | 'pause'
 
-/** Rounds milliseconds for a line of the log. */
+/** Rounds milliseconds to one decimal place for logging. */
 export function rounded(ms: number): number {
   return Math.round(ms * 10) / 10
 }
 
-/** Writes the lines of `--slow-ms` and of the debug level, throttled by kind. It needs no timer. */
+/** Writes the slow log (`--slow-ms`) and debug lines, throttled per kind. Uses no timers. */
 export class SlowLog {
-  /** Anything longer is slow, in milliseconds. */
+  /** The threshold above which an operation is slow, in milliseconds. */
   readonly limitMs: number
   readonly #logger: Logger
   readonly #clock: Clock
   readonly #windows = new Map<string, { endsAt: number; lines: number }>()
 
-  /** @param slowMs 0: nothing is slow */
+  /** @param slowMs the threshold in milliseconds; 0 disables the slow log */
   constructor(logger: Logger, clock: Clock, slowMs: number) {
     this.#logger = logger
     this.#clock = clock
@@ -38,7 +37,7 @@ export class SlowLog {
     this.#write('warn', kind, { slow: kind, ms: rounded(ms), ...fields }, message)
   }
 
-  /** @param message a constant, because lines are throttled by it */
+  /** @param message must be a constant, because it is the throttling key */
   debug(message: string, fields: object): void {
     if (this.isDebug) this.#write('debug', message, fields, message)
   }

@@ -10,8 +10,8 @@ import type { Checkpointer } from '../state/checkpointer.ts'
 import type { MemoryGauge } from './memory.ts'
 
 /**
- * The next check comes before writes at this rate could reach the limit, within these bounds. At a fixed interval, a fast disk
- * would use up the reserve below the limit between two checks.
+ * The next check is scheduled before writes at this rate could reach the limit, within the bounds below. With a fixed
+ * interval, a fast disk could use up the reserve between two checks.
  */
 const MAX_FILL_BYTES_PER_MS = 1024 * 1024
 const MIN_CHECK_MS = 25
@@ -19,7 +19,9 @@ const MAX_CHECK_MS = 1000
 
 const MEMORY_CHECK_MS = 100
 
-/** Writes resume once this many times the limit is free. Otherwise a disk at its limit would switch back and forth. */
+/**
+ * Writes resume once free space reaches this multiple of the limit. This keeps a disk near the limit from flapping.
+ */
 const LIFT = 1.25
 
 export interface SpaceGuardParts {
@@ -27,7 +29,7 @@ export interface SpaceGuardParts {
   readonly clock: Clock
   readonly logger: Logger
   readonly id: NodeId
-  /** Undefined if the node does not know its memory. */
+  /** Undefined if the node's memory limit is unknown. */
   readonly memory?: Pick<MemoryGauge, 'check' | 'refusal' | 'status'> | undefined
 }
 
@@ -37,33 +39,33 @@ interface Peer {
 }
 
 export interface SpaceGuardSettings {
-  /** Below this, in bytes, the node is low on space. 0: it never is. */
+  /** The node is low on space when fewer bytes than this are free. 0 disables the check. */
   readonly minFreeBytes: number
 }
 
 /**
- * Stops writes before the disk is full. A full disk stops the node. On a disk that is nearly full, LevelDB can still
- * compact, checkpoints can be written and the log can be cut, and that frees space again. The space that this needs does
- * not grow with the disk, so the limit is a number of bytes.
+ * Stops writes before the disk fills up, because a full disk stops the node. On a nearly full disk, LevelDB can still
+ * compact, checkpoints can be written and the log can be trimmed, all of which frees space. The headroom this needs
+ * does not grow with the disk, so the limit is a number of bytes.
  *
- * Every node checks its own disk. A node that is low on space tells the leader in its heartbeat replies. The leader
- * refuses writes while its own disk is low, and while no majority of the nodes has enough space. If only a minority is
- * low, writes go on and may fill those disks: the cluster can work without them.
+ * Every node checks its own disk, and reports low space to the leader in its heartbeat replies. The leader refuses
+ * writes while its own disk is low, or while no majority has enough space. If only a minority is low, writes continue
+ * and may fill those disks, since the cluster can work without them.
  *
  * Memory is guarded too; see `MemoryGauge`.
  */
 export class SpaceGuard {
   readonly #parts: SpaceGuardParts
   readonly #minFreeBytes: number
-  /** The free space of each peer that has reported to be low, in bytes. */
+  /** Free bytes on each peer that has reported low space. */
   readonly #lowPeers = new Map<NodeId, number>()
-  /** The size of the disk in bytes; 0 until it is known. */
+  /** The disk size in bytes, or 0 until it is known. */
   diskBytes = 0
-  /** The free space in bytes, at least 1, while this node is low on space; otherwise undefined. */
+  /** Free bytes (at least 1) while this node is low on space; otherwise undefined. */
   lowSpaceBytes: number | undefined
   /** True if this node or a peer is low on disk space. */
   diskAlert = false
-  /** True if disk space or memory is low, so that writes may have to be refused. */
+  /** True if disk space or memory is low, in which case writes may have to be refused. */
   alert = false
   #failed = false
   #stopped = false
@@ -75,7 +77,7 @@ export class SpaceGuard {
     this.#minFreeBytes = minFreeBytes
   }
 
-  /** Resolves after the first check. More checks follow at intervals. */
+  /** Resolves after the first check. Further checks run periodically. */
   async start(): Promise<void> {
     this.#watchMemory()
     await this.#watchDisk()
@@ -104,7 +106,7 @@ export class SpaceGuard {
     this.#memoryTimer?.cancel()
   }
 
-  /** A follower has reported its free space in bytes; undefined if it is not low. */
+  /** Records a follower's free space in bytes, which is undefined if it is not low. */
   peerReported(id: NodeId, lowSpaceBytes: number | undefined): void {
     if (lowSpaceBytes !== undefined) this.#lowPeers.set(id, lowSpaceBytes)
     else if (this.#lowPeers.size > 0) this.#lowPeers.delete(id)
@@ -112,7 +114,7 @@ export class SpaceGuard {
   }
 
   /**
-   * The refusal of writes that need space, for the leader; undefined if they are allowed.
+   * Returns the error with which the leader refuses writes that need space, or undefined if they are allowed.
    *
    * @param peers the other members
    */
@@ -164,26 +166,26 @@ export class SpaceGuard {
   }
 }
 
-/** The use of the disk space for keys and their history, in bytes. */
+/** Disk space used by keys and their history, in bytes. */
 export interface StateSpace {
-  /** The present of all keys. */
+  /** The current versions of all keys. */
   readonly liveBytes: number
-  /** Older changes that can be read. */
+  /** Older versions that are still readable. */
   readonly historyBytes: number
-  /** The rest. It is freed little by little. */
+  /** Everything else. It is freed gradually. */
   readonly reclaimableBytes: number
 }
 
-/** The disk space that a node's data uses, and the free space, in bytes. */
+/** The disk space used by a node's data, and the free space, in bytes. */
 export interface DiskStatus extends DirectoryUsage, DiskSpace {
   readonly stateSpace: StateSpace
-  /** True if the free space is below the limit, so that writes are refused. */
+  /** True if free space is below the limit, so that writes are refused. */
   readonly lowOnSpace: boolean
   /** The time since the last checkpoint was written, in milliseconds. */
   readonly checkpointAgeMs: number
 }
 
-/** Returns the status of a node's disk. If the disk cannot be read, logs a warning and returns undefined. */
+/** Returns a node's disk status. If the disk cannot be read, logs a warning and returns undefined. */
 export async function diskStatusOf(
   directory: DataDirectory,
   machine: Pick<StateMachine, 'space'>,

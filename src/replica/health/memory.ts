@@ -6,16 +6,18 @@ import type { ErrorDetail } from '../../wire/error-detail.ts'
 import type { Step } from '../../wire/types.ts'
 import { lowMemory } from '../refusals.ts'
 
-/** The share of the budget at which the node warns. */
+/** The fraction of the budget at which the node warns. */
 const WARNING_RATIO = 0.8
 
-/** A state ends at this share of the level at which it began, so that a node at its limit does not switch back and forth. */
+/**
+ * A condition clears at this fraction of the level that triggered it, so that a node near its limit does not flap.
+ */
 const RESUME_RATIO = 0.95
 
 export interface MemoryGaugeParts {
   readonly id: NodeId
   readonly state: { readonly machine: Pick<StateMachine, 'indexUsage' | 'keysFrom'> }
-  /** The other members, with their memory limits in bytes; 0 or undefined if unknown. */
+  /** The other members, with their memory limits in bytes (0 or undefined if unknown). */
   readonly peers: () => readonly {
     readonly id: NodeId
     readonly connected: boolean
@@ -29,28 +31,28 @@ export interface MemoryStatus {
   /** The connected member with the least memory, and its limit in bytes. */
   readonly node: NodeId
   readonly limitBytes: number
-  /** At 1, writes that grow the index are refused. */
+  /** When this reaches 1, writes that grow the index are refused. */
   readonly usedRatio: number
   readonly isLow: boolean
 }
 
 /**
- * Compares the index with the memory that the members have for it, for `SpaceGuard`. The index is the part of a node that
- * grows with the data. It is counted rather than measured: the resident size includes mapped files and garbage, and does not
- * fall after deletes.
+ * Compares the size of the index with the memory that the members have for it, on behalf of `SpaceGuard`. The index
+ * is the part of a node that grows with the data. Its size is calculated rather than measured, because the resident
+ * set includes mapped files and garbage and does not shrink after deletes.
  *
- * Every member has the same index, so each needs to know only the limits of the others. Unlike with disks, the smallest member
- * decides even if it is a minority: nothing but writes fills its memory, and once killed it could not start again.
+ * Every member has the same index, so each only needs to know the others' limits. Unlike with disks, the smallest
+ * member decides even if it is in the minority: only writes fill its memory, and once killed it could not restart.
  */
 export class MemoryGauge {
   readonly #parts: MemoryGaugeParts
   readonly #ownBytes: number
   status: MemoryStatus
-  /** True if history has used up its reserve, so that overwrites are not safe either. */
+  /** True if history has used up its reserve, so that even overwrites are unsafe. */
   #isFull = false
   #hasWarned = false
 
-  /** @param limitBytes this node's memory limit; Infinity if it is unknown */
+  /** @param limitBytes this node's memory limit, or Infinity if unknown */
   constructor(parts: MemoryGaugeParts, limitBytes: number) {
     this.#parts = parts
     this.#ownBytes = limitBytes
@@ -81,7 +83,10 @@ export class MemoryGauge {
     if (wasLow && !isLow) logger.info(fields, 'memory recovered: new keys and leases are allowed again')
   }
 
-  /** The refusal of a write that takes space; undefined if it is allowed. Without an operation, it counts as adding keys. */
+  /**
+   * Returns the error for a write that needs space, or undefined if it is allowed. Without an operation, it is
+   * assumed to add keys.
+   */
   refusal(operation: Operation | undefined): ErrorDetail | undefined {
     const { isLow, node, limitBytes } = this.status
     if (!isLow) return undefined
@@ -104,7 +109,7 @@ export class MemoryGauge {
     }
   }
 
-  /** Uses only the index: `get` would read the value from disk. */
+  /** Uses only the index, because `get` would read the value from disk. */
   #isNew(key: Uint8Array): boolean {
     const [next] = this.#parts.state.machine.keysFrom(key, 1)
     return next === undefined || Buffer.compare(next, key) !== 0

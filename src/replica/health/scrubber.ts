@@ -6,38 +6,38 @@ import type { StateSnapshot } from '../../storage/snapshot/snapshot.ts'
 import { verifySnapshot } from '../../storage/snapshot/builder.ts'
 
 export interface ScrubSettings {
-  /** The time from the end of a pass to the beginning of the next, in milliseconds. */
+  /** The delay between the end of one pass and the start of the next, in milliseconds. */
   readonly scrubIntervalMs: number
-  /** The most bytes to read per second. 0 turns scrubbing off. */
+  /** The maximum number of bytes to read per second. 0 disables scrubbing. */
   readonly scrubBytesPerSecond: number
 }
 
 export interface ScrubberParts {
   readonly directory: DataDirectory
-  /** A view of the last checkpoint; undefined if there is none yet. */
+  /** Returns a view of the last checkpoint, or undefined if there is none yet. */
   readonly snapshot: () => Promise<StateSnapshot | undefined>
   readonly clock: Clock
   readonly logger: Logger
-  /** Data is damaged or cannot be read. The node must stop. */
+  /** Called if data is damaged or unreadable. The node must stop. */
   readonly failed: (error: StopError) => void
 }
 
-/** The first pass begins this long after the start. */
+/** The delay between startup and the first pass. */
 const FIRST_PASS_MS = 60_000
 
-/** A pass that ended early is repeated after this time at the latest. */
+/** The maximum delay before an interrupted pass is retried. */
 const REPEAT_MS = 600_000
 
-/** The most bytes to read before other work gets a turn of the event loop. */
+/** The maximum number of bytes to read before yielding to the event loop. */
 const TURN_BYTES = 256 * 1024
 
 /** Thrown to end a pass early. */
 class Interrupted extends Error {}
 
 /**
- * Slowly reads everything on disk again while the node runs. It checks the checksums of both databases' files, every
- * record of the state, and the hash of all records. So damage to data that is rarely read is found while other nodes
- * still have good copies.
+ * Slowly rereads everything on disk while the node runs. It verifies the file checksums of both databases, every
+ * state record, and the hash of all records. This finds damage to rarely read data while other nodes still have good
+ * copies.
  */
 export class Scrubber {
   readonly #parts: ScrubberParts
@@ -46,7 +46,7 @@ export class Scrubber {
   #wake: (() => void) | undefined
   #pass: Promise<void> | undefined
   #stopped = false
-  /** The earliest time at which the bytes read so far are within the limit. */
+  /** The earliest time at which the bytes read so far are within the rate limit. */
   #due = 0
   #turnBytes = 0
 
@@ -59,12 +59,12 @@ export class Scrubber {
     this.#schedule(Math.min(FIRST_PASS_MS, this.#settings.scrubIntervalMs))
   }
 
-  /** Begins a pass now, unless one is running. For when there is reason to suspect damage. */
+  /** Starts a pass now, unless one is running. Use this when damage is suspected. */
   soon(): void {
     if (this.#pass === undefined) this.#schedule(0)
   }
 
-  /** Resolves once reading has ended. */
+  /** Resolves once reading has stopped. */
   async stop(): Promise<void> {
     this.#stopped = true
     this.#timer?.cancel()
@@ -84,7 +84,7 @@ export class Scrubber {
     })
   }
 
-  /** Returns false if the pass ended early. */
+  /** Returns false if the pass was cut short. */
   async #run(): Promise<boolean> {
     const { clock, logger, failed } = this.#parts
     const began = clock.now()
@@ -132,7 +132,7 @@ export class Scrubber {
     return bytes
   }
 
-  /** Waits as long as reading `bytes` may take. */
+  /** Throttles reading: waits for as long as `bytes` should take at the configured rate. */
   async #pace(bytes: number): Promise<void> {
     const { clock } = this.#parts
     if (this.#stopped) throw new Interrupted()

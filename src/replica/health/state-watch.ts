@@ -7,24 +7,24 @@ import type { Members } from '../members.ts'
 export interface StateWatchParts {
   readonly digests: StateDigests
   readonly members: Pick<Members, 'others'>
-  /** Asks a peer for its digests. Rejects if it does not answer. */
+  /** Requests a peer's digests. Rejects if the peer does not respond. */
   readonly ask: (id: NodeId) => Promise<readonly StateDigest[]>
   readonly clock: Clock
   readonly logger: Logger
-  /** The time between two comparisons, in milliseconds. */
+  /** The interval between comparisons, in milliseconds. */
   readonly intervalMs: number
 }
 
 export interface StateWatchEvents {
-  /** A majority contradicts this node's state. The node must stop. */
+  /** A majority disagrees with this node's state. The node must stop. */
   damaged(error: DamagedDataError): void
-  /** States differ, and nobody can tell which one is wrong. The node should check its own data. */
+  /** States differ, but no majority shows which one is wrong. The node should verify its own data. */
   suspicious(): void
 }
 
 /**
- * Regularly compares this node's state with its peers', at the same entries of the log. A difference is an alarm. A
- * node that a majority contradicts stops, and the others log an error that names it.
+ * Periodically compares this node's state with its peers' at the same log entries. A mismatch raises an alarm. A node
+ * that disagrees with the majority stops, and the others log an error that names it.
  */
 export class StateWatch {
   readonly #parts: StateWatchParts
@@ -38,7 +38,7 @@ export class StateWatch {
     this.#events = events
   }
 
-  /** The difference that was found last, in words; undefined if there is none. */
+  /** A description of the mismatch found by the last check, or undefined if there was none. */
   get alarm(): string | undefined {
     return this.#alarm
   }
@@ -52,12 +52,12 @@ export class StateWatch {
     this.#timer?.cancel()
   }
 
-  /** Asks and compares once. */
+  /** Fetches the peers' digests and compares them once. */
   async look(): Promise<void> {
     const { others } = this.#parts.members
     const answers = await Promise.all(
       [...others.keys()].map(async (id) => {
-        // A peer that does not answer is reported elsewhere.
+        // Unresponsive peers are reported elsewhere.
         const digests = await this.#parts.ask(id).catch(() => [])
         return [id, digests] as const
       }),
@@ -100,19 +100,22 @@ export class StateWatch {
   }
 }
 
-/** The hash of the state right after an entry was applied. */
+/** The state hash immediately after an entry was applied. */
 export interface StateDigest {
   readonly index: LogIndex
-  /** In hexadecimal. */
+  /** Hex-encoded. */
   readonly hash: string
 }
 
-/** The number of digests to keep: a few minutes of a busy cluster, so that nodes that lag still have some in common. */
+/**
+ * The number of digests to keep. It covers a few minutes on a busy cluster, so that lagging nodes still have some in
+ * common.
+ */
 const MOST = 256
 
 /**
- * The hashes of a node's state at the newest time stamps of the log. All nodes apply these entries, so their states can
- * be compared while they run.
+ * A node's state hashes at the most recent timestamp entries. Every node applies these entries, so states can be
+ * compared while the nodes are running.
  */
 export class StateDigests {
   #kept: StateDigest[] = []
@@ -122,28 +125,28 @@ export class StateDigests {
     return this.#kept
   }
 
-  /** The entry at `index` was just applied. */
+  /** Records the hash for the entry at `index`, which was just applied. */
   add(index: LogIndex, hash: string): void {
     this.#kept.push({ index, hash })
     if (this.#kept.length > 2 * MOST) this.#kept = this.#kept.slice(-MOST)
   }
 }
 
-/** A difference between states that should be the same. */
+/** A mismatch between states that should be identical. */
 export interface Difference {
   /** The entry after which the states differ. */
   readonly index: LogIndex
   /** The nodes whose state differs from this node's. */
   readonly others: readonly NodeId[]
-  /** The side whose state a majority of the cluster contradicts; undefined if no state has a majority. */
+  /** The side that a majority of the cluster disagrees with, or undefined if no state has a majority. */
   readonly wrong: 'own' | 'others' | undefined
 }
 
 /**
- * Compares this node's state with that of each peer, at the newest entry for which both have a hash. Returns undefined
- * if there is no difference.
+ * Compares this node's state with each peer's, at the newest entry for which both have a hash. Returns undefined if
+ * they all match.
  *
- * @param members the number of nodes in the cluster
+ * @param memberCount the number of nodes in the cluster
  */
 export function compareStates(
   own: readonly StateDigest[],

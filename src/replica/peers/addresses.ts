@@ -8,24 +8,25 @@ export interface PeerAddressesParts {
   readonly members: Members
   readonly memory: AddressMemory
   readonly incarnation: number
-  /** The address at which clients reach this node. */
+  /** This node's client address. */
   readonly clientAddress: string
-  /** The address could not be stored. */
+  /** Called if the address could not be persisted. */
   readonly failed: (error: unknown) => void
 }
 
 /**
- * Finds out which members have moved to another address.
+ * Detects members that have moved to a new address.
  *
- * The address that a node sees as its own need not be where the others reach it: there may be a relay or NAT between them, which
- * their own settings know. So a node announces its address only if the cluster has recorded that very one, or if it is
- * another than at earlier starts: then the node has moved, and nobody else can know.
+ * The address that a node sees as its own is not necessarily where the others reach it: there may be a relay or NAT
+ * in between, which their own settings account for. So a node announces its address only if the cluster has recorded
+ * that exact address, or if it differs from the one used in earlier runs. In that case the node has moved, and no
+ * other node can know.
  */
 export class PeerAddresses {
   readonly #parts: PeerAddressesParts
   /** The connected members. */
   readonly #connected = new Map<NodeId, Peer>()
-  /** The address at which this node says that others reach it. Empty until it listens. */
+  /** The peer address that this node advertises. Empty until it is listening. */
   #own = ''
 
   constructor(parts: PeerAddressesParts) {
@@ -33,14 +34,14 @@ export class PeerAddresses {
     parts.members.onChange(() => this.#settle())
   }
 
-  /** This node listens. `own` is its address for other nodes, as far as it can tell. */
+  /** Call once this node is listening. `ownAddress` is its peer address, as far as it can tell. */
   begin(own: string): void {
     this.#own = own
     if (this.#parts.memory.address === undefined) this.#remember()
     this.#settle()
   }
 
-  /** The address for this node's Hello. Empty if the others should use the one in their own settings. */
+  /** The address for this node's Hello. Empty if peers should use the one from their own settings. */
   get announced(): string {
     const { memory } = this.#parts
     const own = this.#own
@@ -55,7 +56,10 @@ export class PeerAddresses {
     this.#connected.delete(id)
   }
 
-  /** The changes after which the cluster knows where the connected members and this node are. Empty if it does already. */
+  /**
+   * Returns the changes needed to record the addresses of this node and the connected members. Empty if they are up
+   * to date.
+   */
   updates(): readonly MemberChangeRequest[] {
     const { clientAddress, incarnation, members } = this.#parts
     const own = { id: members.self, incarnation, clientAddress, peerAddress: this.announced }
@@ -75,7 +79,7 @@ export class PeerAddresses {
     return members.configuration.contacts.get(members.self)?.peerAddress
   }
 
-  /** Once the cluster has recorded the new address for good, this node has not moved any more. */
+  /** Once the cluster has committed the new address, this node no longer counts as moved. */
   #settle(): void {
     if (this.#own === '' || this.#parts.members.isChanging) return
     if (this.#recorded === this.#own) this.#remember()

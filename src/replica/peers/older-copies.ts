@@ -7,7 +7,7 @@ import type { StartMemory } from '../../storage/starts-file.ts'
 import type { Peer, Refusal } from '../../transport/transport.ts'
 import type { Start, Verdict } from '../../wire/hello.ts'
 
-/** A node that has had no leader for this many election time-outs no longer speaks for the cluster. */
+/** A node that has had no leader for this many election timeouts no longer represents the cluster. */
 const ALONE_ELECTIONS = 10
 
 export interface OlderCopiesParts {
@@ -19,34 +19,33 @@ export interface OlderCopiesParts {
   readonly electionMs: number
   /** True if this node knows a leader and is connected to a majority. */
   readonly inMajority: () => boolean
-  /** This node must stop: because of an OlderCopyError, or because its disk failed. */
+  /** Called when this node must stop, because of an OlderCopyError or a disk failure. */
   readonly failed: (error: unknown) => void
 }
 
 /**
- * Detects nodes that run on an older copy of their data directory: a restored disk, a snapshot of a virtual machine, or
- * a copy that runs beside the original. Such a node has forgotten votes and acknowledgements, like one that lost its
- * disk.
+ * Detects nodes that run on an older copy of their data directory: a restored disk, a VM snapshot, or a copy running
+ * alongside the original. Such a node has forgotten votes and acknowledgments, just like one that lost its disk.
  *
- * At every start a node draws a random number and stores it before the first Hello. Once it takes part, it tells its
- * peers how far its log is. The peers store that start before anything from the node counts. A peer that knows of a
- * later start refuses the copy, and the copy stops. But if no such peer was there, and a majority has gone on with the
- * copy, that cannot be undone. Then the peer that knows of the later start stops instead, and keeps the data that only
- * it still has.
+ * On every start, a node picks a random number and persists it before its first Hello. Once it participates, it
+ * reports its log position to its peers, which persist that start before they act on anything from the node. A peer
+ * that knows of a later start refuses the copy, and the copy stops. But if no such peer was reachable and a majority
+ * has moved on with the copy, that cannot be undone. In that case the peer that knows of the later start stops
+ * instead, preserving the data that only it still has.
  */
 export class OlderCopies {
   readonly #parts: OlderCopiesParts
-  /** The last starts of this node's directory, this one last. */
+  /** The most recent starts of this node's directory, ending with the current one. */
   #own: readonly Start[] = []
-  /** The start that each connected peer named in its Hello. */
+  /** The start that each connected peer reported in its Hello. */
   readonly #starts = new Map<NodeId, Start>()
-  /** The newest start of each peer that took part. */
+  /** The newest start in which each peer participated. */
   readonly #known: Map<NodeId, Start>
-  /** The newest batch of its log that each peer has reported to be on its disk since that start. */
+  /** The newest log batch that each peer has reported as persisted since that start. */
   readonly #logBatches = new Map<NodeId, number>()
-  /** Starts that are being stored. */
+  /** Starts that are being persisted. */
   readonly #writing = new Map<NodeId, Promise<void>>()
-  /** The time since which no leader is known, in milliseconds; undefined if one is known. */
+  /** When this node last lost its leader, in milliseconds, or undefined if it has one. */
   #leaderlessSince: number | undefined = -Infinity
 
   constructor(parts: OlderCopiesParts) {
@@ -58,14 +57,14 @@ export class OlderCopies {
     return this.#own
   }
 
-  /** A problem that operators have to know about; undefined if there is none. */
+  /** A problem that needs an operator's attention, if any. */
   get alarm(): string | undefined {
     const { leftBehind } = this.#memory
     if (leftBehind.length === 0) return undefined
     return `runs on an older copy of its data: acknowledged writes held by ${leftBehind.join(' and ')} may be missing`
   }
 
-  /** Records this start. Resolves when it is durable. Peers must not be told of it before. */
+  /** Records this start and resolves once it is durable. It must not be sent to peers before then. */
   async begin(logBatch: number): Promise<void> {
     this.#own = await this.#memory.begin(logBatch)
     this.#tellAlarm()
@@ -76,7 +75,7 @@ export class OlderCopies {
       leader === undefined ? (this.#leaderlessSince ?? this.#parts.clock.now()) : undefined
   }
 
-  /** Checks the starts of a peer. Returns a refusal if it runs on an older copy, otherwise undefined. */
+  /** Checks a peer's starts. Returns a refusal if it runs on an older copy; otherwise undefined. */
   judge(peer: Peer): Refusal | undefined {
     const { id: self, inMajority, directory, failed } = this.#parts
     const { id } = peer
@@ -84,8 +83,8 @@ export class OlderCopies {
     if (known === undefined || !isOlderCopy(peer.starts, known)) return undefined
     const reason = `${id} runs on an older copy of its data directory: ${self} knows of a newer one`
     if (!peer.inMajority || inMajority()) return { reason, verdict: 'olderCopy' }
-    // A majority seems to have gone on with the copy. That is certain only if this node has had no leader for long.
-    // Otherwise this node may be about to find a leader, and the copy about to lose its own.
+    // A majority appears to have moved on with the copy. That is certain only if this node has had no leader for a
+    // long time. Otherwise this node may be about to find a leader, and the copy about to lose its own.
     if (!this.#isAlone()) return { reason }
     failed(leftBehind(self, id, directory.path))
     return {
@@ -94,7 +93,7 @@ export class OlderCopies {
     }
   }
 
-  /** A peer is connected. If it was left behind before, that has been repaired. */
+  /** Call when a peer connects. If it had been left behind, it has since been repaired. */
   async connected({ id, starts }: Peer): Promise<void> {
     const start = starts.at(-1)
     if (start === undefined) this.#starts.delete(id)
@@ -105,9 +104,10 @@ export class OlderCopies {
   }
 
   /**
-   * A connected peer takes part, and reports the newest batch of its log that is on its disk.
+   * Records that a connected peer is participating, along with its newest persisted log batch.
    *
-   * @returns a promise that must resolve before anything from the peer may count; undefined if there is no need to wait
+   * @returns a promise that must resolve before acting on anything from the peer, or undefined if there is no need to
+   *   wait
    */
   heard(id: NodeId, logBatch: number): Promise<void> | undefined {
     const start = this.#starts.get(id)
@@ -120,7 +120,7 @@ export class OlderCopies {
     return written
   }
 
-  /** Stores the newest known batch of a peer's log, durably. The peer may come back with fewer. */
+  /** Persists a peer's newest known log batch, in case the peer comes back with fewer batches. */
   async save(id: NodeId): Promise<void> {
     const known = this.#newestOf(id)
     if (known === undefined || known.logBatch === this.#memory.peers.get(id)?.logBatch) return
@@ -128,7 +128,7 @@ export class OlderCopies {
     await this.#memory.remember(id, known)
   }
 
-  /** A peer has another data directory now. Forgets the starts of the old one, durably. */
+  /** Durably forgets the starts of a peer's old data directory, after it has been replaced. */
   async replaced(id: NodeId): Promise<void> {
     this.#known.delete(id)
     this.#logBatches.delete(id)
@@ -136,7 +136,10 @@ export class OlderCopies {
     await this.#memory.forgetAll(id)
   }
 
-  /** A peer has refused this node for good, stops because of it, or withdraws its own start. */
+  /**
+   * Handles a peer that has permanently refused this node, is stopping because of it, or is withdrawing its own
+   * start.
+   */
   async judged(by: NodeId, verdict: Verdict): Promise<void> {
     const { id, directory, failed } = this.#parts
     const { leftBehind } = this.#memory
@@ -151,8 +154,9 @@ export class OlderCopies {
   }
 
   /**
-   * The last message to the peers when this node must stop for good. If it has written nothing since its start, it has
-   * given no vote and no acknowledgement. Then the peers must forget that start, or they would refuse the newest copy.
+   * Returns the final message to peers when this node must stop permanently. If it has written nothing since it
+   * started, it has neither voted nor acknowledged anything. The peers must then forget this start, or they would
+   * refuse the newest copy.
    */
   lastWord(logBatch: number): Refusal | undefined {
     if (this.#own.at(-1)?.logBatch !== logBatch) return undefined
@@ -179,7 +183,7 @@ export class OlderCopies {
     return known && { ...known, logBatch: Math.max(known.logBatch, this.#logBatches.get(id) ?? 0) }
   }
 
-  /** A peer withdraws the start that it named in its Hello. */
+  /** Handles a peer withdrawing the start that it reported in its Hello. */
   async #withdraw(id: NodeId): Promise<void> {
     const start = this.#starts.get(id)
     this.#starts.delete(id)
@@ -200,11 +204,11 @@ export class OlderCopies {
 }
 
 /**
- * Whether a data directory is an older copy of the one that `known` is a start of. It is one in three cases: it never
- * got as far as that start; its start with the same count has another random number; or its log had fewer batches at
- * the next start than the peer had reported before.
+ * True if a data directory is an older copy of the one that `known` is a start of. There are three cases: it never
+ * reached that start; its start with the same count has a different random number; or at the next start its log had
+ * fewer batches than the peer had previously reported.
  *
- * @param starts the last starts of the directory, oldest first
+ * @param starts the directory's most recent starts, oldest first
  */
 export function isOlderCopy(starts: readonly Start[], known: Start): boolean {
   const newest = starts.at(-1)

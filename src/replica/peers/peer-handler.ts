@@ -14,9 +14,9 @@ import type { PeerAddresses } from './addresses.ts'
 import type { Peers } from './peers.ts'
 
 /**
- * The most by which a peer's term may exceed this node's own. Every new term takes an election. With one election per
- * millisecond a cluster would take 34 years to get this far. So a node that was away for years can still catch up, but
- * a broken message cannot use up all the terms that a number can hold.
+ * The maximum amount by which a peer's term may exceed this node's. Every new term requires an election, and at one
+ * election per millisecond a cluster would need 34 years to get this far. A node that was offline for years can
+ * therefore still catch up, but a corrupt message cannot exhaust the range of terms.
  */
 const FARTHEST_AHEAD = 2 ** 40
 
@@ -27,15 +27,15 @@ export interface PeerHandlerParts {
   readonly addresses: PeerAddresses
   readonly log: Pick<LogStore, 'batchNumber'>
   readonly snapshots: SnapshotReceiver
-  /** The connection to a peer was lost. */
+  /** Called when the connection to a peer is lost. */
   lost(id: NodeId): void
-  /** Clients reach a peer at another address than before. */
+  /** Called when a peer's client address changes. */
   readonly movedForClients: () => void
 }
 
 /**
- * Receives everything that comes from other nodes. Refuses messages and snapshots with a term that no cluster can have
- * reached. Once on disk, such a term would spread to all nodes, and leave no terms for later elections.
+ * Handles everything that arrives from other nodes. Refuses messages and snapshots with an impossibly high term. Once
+ * persisted, such a term would spread to all nodes and leave no terms for later elections.
  */
 export class PeerHandler implements TransportHandler {
   readonly #parts: PeerHandlerParts

@@ -7,19 +7,23 @@ interface StandingParts {
   readonly id: NodeId
   readonly incarnation: number
   readonly state: StateInForce
-  /** The configuration until the log has one. */
+  /** The configuration to use until the log contains one. */
   readonly initial: Configuration
 }
 
 /**
- * Decides whether a node may respond from its own state. A member that lags or is cut off may: its state is old, but was the
- * cluster's while it belonged to it. An empty or removed node may not, because clients would take "no keys" or silence for the truth.
+ * Decides whether a node may serve its local state. A lagging or partitioned member may: its state is stale, but it
+ * was the cluster's state at some point during its membership. An empty or removed node may not, because clients
+ * would mistake "no keys" or a silent watch for the truth.
  */
 export class Standing {
   readonly #parts: StandingParts
-  /** The configuration that the first peer reported. A new disk cannot tell by itself how far it has to catch up. */
+  /**
+   * The configuration index reported by the first peer. A node with a new disk cannot otherwise tell how far it must
+   * catch up.
+   */
   #joinedAt: LogIndex | undefined
-  /** The peers whose last word was that this node is not a member. */
+  /** Peers whose latest response was that this node is not a member. */
   readonly #rejectedBy = new Set<NodeId>()
   #leader: NodeId | undefined
 
@@ -27,7 +31,7 @@ export class Standing {
     this.#parts = parts
   }
 
-  /** @param configurationIndex that of the peer's members; 0 for the initial ones */
+  /** @param configurationIndex the index of the peer's configuration, or 0 for the initial one */
   connected(peer: NodeId, configurationIndex: LogIndex): void {
     this.#joinedAt ??= configurationIndex
     this.#rejectedBy.delete(peer)
@@ -39,17 +43,18 @@ export class Standing {
 
   leaderChanged(leader: NodeId | undefined): void {
     this.#leader = leader
-    // A leader sends only to members. Peers that said otherwise were behind.
+    // A leader only sends to members, so the peers that rejected this node were out of date.
     if (leader !== undefined) this.#rejectedBy.clear()
   }
 
-  /** The reason why this node's state must not be served; undefined if it may. */
+  /** The reason why this node's state must not be served, or undefined if it may be. */
   get refusal(): ErrorDetail | undefined {
     const { id, incarnation, initial, state } = this.#parts
     const { applied, configuration: placed } = state.machine
     const configuration = placed?.configuration ?? initial
     const recorded = configuration.contacts.get(id)?.incarnation ?? 0
-    // Only a later configuration names a founder's disk, so a replacement looks like the founder until it has that one.
+    // A founder's disk is only recorded in a later configuration, so a replacement looks like the founder until it
+    // has applied that one.
     const isCaughtUp = recorded === 0 ? applied.index >= (this.#joinedAt ?? 0) : recorded === incarnation
     if (applied.index === 0 || !isCaughtUp)
       return refusal('UNAVAILABLE', `${id} does not have the cluster's data yet: use another node`)

@@ -6,45 +6,45 @@ import type { StateSnapshot } from '../../storage/snapshot/snapshot.ts'
 import type { StateStore } from '../../storage/state/state-store.ts'
 import type { StateInForce } from './state-in-force.ts'
 
-/** The state machine tidies up in steps of about a millisecond. This many are done before other work gets a turn. */
+/** The state machine cleans up in steps of about a millisecond. This many run before yielding to other work. */
 const TIDY_STEPS = 3
 
 /**
- * The number of batches that a full checkpoint, or a larger one, is written in. Each batch waits for the disk. A single
- * large batch would keep the processor and the disk busy, and be copied again and again as its buffer grows.
+ * The number of batches in which a checkpoint of `checkpointBytes` or more is written. Each batch waits for the disk.
+ * A single large batch would tie up the CPU and the disk, and be copied repeatedly as its buffer grows.
  */
 const PIECES = 8
 
 export interface CheckpointSettings {
-  /** Changes may wait this long for their checkpoint, in milliseconds. */
+  /** The maximum time that changes wait for a checkpoint, in milliseconds. */
   readonly checkpointIntervalMs: number
-  /** A checkpoint is due once this many bytes wait for it. */
+  /** A checkpoint is due once this many bytes are unwritten. */
   readonly checkpointBytes: number
-  /** The most memory that waiting changes may take, in bytes. At half of it a checkpoint is due. Default: no limit. */
+  /** The maximum memory for unwritten changes, in bytes. A checkpoint is due at half of this. Default: no limit. */
   readonly maxUnwrittenBytes?: number
   /**
-   * The part of the first period that counts as over at the start, from 0 to below 1. Default: 0. It differs from node
-   * to node. Otherwise all nodes would write their checkpoints at the same time, and no majority would be fast then.
+   * The fraction of the first period that counts as already elapsed at startup, in [0, 1). Default: 0. It differs
+   * between nodes, because otherwise they would all write checkpoints at the same time and no majority would be fast.
    */
   readonly headStart?: number
-  /** True if the disk is nearly full. Then all space is freed that can be. Default: never. */
+  /** True if the disk is nearly full, in which case all reclaimable space is freed. Default: never. */
   readonly isLow?: () => boolean
 }
 
 /**
- * Rows, deleted ones included, may take this many times the space of those that are needed. With a smaller factor, the disk would
- * be busier with freeing space than with the writes of clients.
+ * Rows, including deleted ones, may take up this multiple of the space that the needed rows do. With a smaller
+ * factor, the disk would spend more time reclaiming space than on client writes.
  */
 const SPACE_FACTOR = 1.75
 
-/** Deleted rows may always take this many bytes on top. */
+/** Deleted rows may always take up this many additional bytes. */
 const SPARE_BYTES = 8 * 1024 * 1024
 
 /**
- * Writes the changes of the state machine to the state store in the background, every few seconds or every few MiB. A
- * checkpoint is the state after a whole entry, and is written completely or not at all. Between checkpoints, only the log has
- * the changes on disk. If an entry takes long to apply, its first rows are written early, to free their memory. They do not
- * count before the next checkpoint.
+ * Writes the state machine's changes to the state store in the background, every few seconds or every few MiB. A
+ * checkpoint is the state after a complete entry, and is written atomically. Between checkpoints, changes are on disk
+ * only in the log. If an entry is slow to apply, its first rows are written early to free their memory, but they take
+ * effect only with the next checkpoint.
  */
 export class Checkpointer {
   readonly #state: StateInForce
@@ -52,14 +52,14 @@ export class Checkpointer {
   readonly #clock: Clock
   readonly #settings: CheckpointSettings
   #writing: Promise<void> | undefined
-  /** A step that frees disk space. */
+  /** The space reclamation step in progress. */
   #reclaiming: Promise<void> | undefined
-  /** True if there may be more to free. */
+  /** True if there may be more space to reclaim. */
   #wasteful = true
-  /** True if the state machine may have something to tidy up. */
+  /** True if the state machine may have cleanup to do. */
   #untidy = true
   #paused = false
-  /** True if the last checkpoint was due because of its size. Then the next one gets no head start. */
+  /** True if the last checkpoint was triggered by size, in which case the next one gets no head start. */
   #byBytes = false
   #lastAt: number
   #writtenAt: number
@@ -76,17 +76,17 @@ export class Checkpointer {
     this.#index = state.machine.applied.index
   }
 
-  /** The state store holds everything up to here. */
+  /** The state store contains everything up to this index. */
   get index(): LogIndex {
     return this.#index
   }
 
-  /** The time since the last checkpoint, or since the start of this node, in milliseconds. */
+  /** The time since the last checkpoint, or since startup, in milliseconds. */
   get ageMs(): number {
     return this.#clock.now() - this.#writtenAt
   }
 
-  /** Writes a checkpoint if one is due, and tidies up a little between them. Passes on errors of the store. */
+  /** Writes a checkpoint if one is due, and does some cleanup in between. Store errors propagate. */
   async writeIfDue(): Promise<void> {
     if (this.#writing !== undefined || this.#paused) return
     for (let step = 0; step < TIDY_STEPS && this.#untidy; step++) this.#untidy = this.#state.machine.tidy()
@@ -103,7 +103,8 @@ export class Checkpointer {
       this.#reclaim()
       return
     }
-    // LevelDB never ends a compaction among tables that new ones overlap. So the two take turns.
+    // A LevelDB compaction never finishes while new tables overlap its range, so checkpoints and reclamation
+    // alternate.
     if (this.#reclaiming !== undefined && unwrittenMemoryBytes < maxUnwrittenBytes / 4) return
     this.#byBytes = full
     await this.#write()
@@ -111,7 +112,7 @@ export class Checkpointer {
     this.#reclaim()
   }
 
-  /** Begins a step that frees disk space, unless there is too little to free. */
+  /** Starts a space reclamation step, unless there is too little to free. */
   #reclaim(): void {
     if (!this.#wasteful || this.#reclaiming !== undefined || this.#paused) return
     const { machine } = this.#state
@@ -121,23 +122,23 @@ export class Checkpointer {
       this.#wasteful = more
       this.#reclaiming = undefined
     }
-    // A failure here only costs space. If the disk is broken, the next checkpoint fails.
+    // A failure here only wastes space. If the disk is broken, the next checkpoint will fail.
     this.#reclaiming = this.#store
       .reclaim?.(machine.rowRanges(), this.#settings.isLow?.() ? 0 : spare)
       .then(ended, () => ended(false))
   }
 
-  /** Writes all changes, for a clean stop. Then the next start has nothing to replay. */
+  /** Writes all changes for a clean shutdown, so that the next start has nothing to replay. */
   async flush(): Promise<void> {
     await this.#writing
-    // The next start could not use half of an entry.
+    // A partially applied entry would be useless to the next start.
     if (!this.#state.machine.isBusy) await this.#write()
   }
 
   /**
-   * Writes until the store holds everything up to an entry, which must be applied. Returns earlier while another entry is being
-   * applied that takes several turns. Passes on errors of the store. Rejects with BrokenInvariantError if an earlier write has
-   * failed, and with UnavailableError if the store is being replaced.
+   * Writes until the store contains everything up to `index`, which must already be applied. Returns early while
+   * another entry is being applied over several turns. Store errors propagate. Rejects with BrokenInvariantError if
+   * an earlier write failed, and with UnavailableError if the store is being replaced.
    */
   async writeUpTo(index: LogIndex): Promise<void> {
     while (this.#index < index) {
@@ -151,21 +152,24 @@ export class Checkpointer {
     }
   }
 
-  /** A view of the last checkpoint, once none is being written; undefined if there is none yet. Passes on errors. */
+  /**
+   * Waits for any write in progress, then returns a view of the last checkpoint, or undefined if there is none yet.
+   * Errors propagate.
+   */
   async snapshot(): Promise<StateSnapshot | undefined> {
     while (this.#writing !== undefined) await this.#writing
-    // Store and state machine are as of the same checkpoint only in this turn.
+    // The store and the state machine are at the same checkpoint only during this turn.
     return this.#store.snapshot(this.#state.machine.presentRows())
   }
 
-  /** Stops writing, because the store is about to be replaced. Resolves when the write in progress has ended. */
+  /** Stops writing, because the store is about to be replaced. Resolves when the write in progress has finished. */
   async pause(): Promise<void> {
     this.#paused = true
     await this.#writing
     await this.#reclaiming
   }
 
-  /** Goes on with another store, which holds the current state of the machine. */
+  /** Resumes with a new store, which must contain the machine's current state. */
   resume(store: StateStore): void {
     this.#store = store
     this.#index = this.#state.machine.applied.index
@@ -196,7 +200,9 @@ export class Checkpointer {
     while (!machine.checkpointWritten()) await new Promise<void>((resolve) => this.#clock.soon(resolve))
   }
 
-  /** Large checkpoints get larger pieces, not more of them: each piece waits for the disk, which may be slow. */
+  /**
+   * Large checkpoints use larger batches rather than more of them, because each batch waits for a possibly slow disk.
+   */
   #pieceBytes({ bytes }: Checkpoint): number {
     return Math.max(this.#settings.checkpointBytes, bytes) / PIECES
   }

@@ -4,13 +4,13 @@ import type { ErrorDetail } from '../../wire/error-detail.ts'
 import type { HistoryLimit } from './history-limit.ts'
 import type { StateInForce } from './state-in-force.ts'
 
-/** The shortest time between two compactions of history, in milliseconds, unless the history is far too large. */
+/** The minimum interval between history compactions, in milliseconds, unless history is far over its limit. */
 export const COMPACTION_INTERVAL_MS = 5_000
 
-/** History is far too large at this many times its limit: fast writers reach that within seconds. */
+/** History is far over its limit at this multiple of it. Heavy writers can get there within seconds. */
 const FAR_TOO_LARGE = 1.25
 
-/** A client that reads page by page keeps its revision for this long after each page, in milliseconds. */
+/** How long a paging client's revision is retained after each page, in milliseconds. */
 export const HOLD_MS = 60_000
 
 export interface CompactionSettings {
@@ -21,11 +21,14 @@ export interface CompactionSettings {
 export interface RetentionHold {
   /** The revision after which the history is still needed. */
   neededAfter(): number
-  /** A client wants to compact to this revision. Undefined if it need not wait; otherwise resolves to its refusal, if any. */
+  /**
+   * Called when a client wants to compact to this revision. Returns undefined if it need not wait; otherwise a
+   * promise of the error, if any.
+   */
   release(revision: number): Promise<ErrorDetail | undefined> | undefined
 }
 
-/** The policy that keeps what takes no more than `times` the space. */
+/** Returns a policy that limits history by size only, to `factor` times the given limits. */
 function spaceOnly(
   times: number,
   { maxHistoryBytes, maxIndexBytes }: Required<RetentionPolicy>,
@@ -46,7 +49,7 @@ export class CompactionSchedule {
   readonly #limit: Pick<HistoryLimit, 'check' | 'isLow' | 'policy'>
   #lastAt: number
   #retention: RetentionHold | undefined
-  /** The revisions that clients read page by page, with the time up to which each is kept. */
+  /** The revisions that clients are paging through, and until when each is retained. */
   readonly #held = new Map<number, number>()
 
   constructor(
@@ -66,25 +69,25 @@ export class CompactionSchedule {
     return this.#retention
   }
 
-  /** Registers the retention hold, of which there is one at a time. Returns the function that removes it. */
+  /** Registers the retention hold; there is only one at a time. Returns a function that removes it. */
   retain(hold: RetentionHold): () => void {
     this.#retention = hold
     return () => (this.#retention = undefined)
   }
 
-  /** Keeps a revision for a while, because a client reads page by page there. */
+  /** Retains a revision for a while, because a client is paging through it. */
   hold(revision: number): void {
     const now = this.#clock.now()
     for (const [old, until] of this.#held) {
       if (until >= now) break
       this.#held.delete(old)
     }
-    // Deleted first, so that the map stays in the order of times.
+    // Delete first, so that the map stays ordered by time.
     this.#held.delete(revision)
     this.#held.set(revision, now + HOLD_MS)
   }
 
-  /** The revision to compact to now; undefined if no compaction is due. */
+  /** Returns the revision to compact to now, or undefined if no compaction is due. */
   due(): number | undefined {
     if (!this.#settings.autoCompaction) return undefined
     const { machine } = this.#state
@@ -94,9 +97,9 @@ export class CompactionSchedule {
     this.#limit.check(machine.historyUse)
     const wanted = machine.compactionTarget(policy)
     if (wanted === undefined) return undefined
-    // For an archive, and for clients that read page by page, history may grow to twice its limit, and no further.
+    // For an archive and for paging clients, history may grow to twice its limit, but no further.
     const most = machine.compactionTarget(spaceOnly(2, policy)) ?? 0
-    // Otherwise an archive that is away would keep the disk full, and writes refused.
+    // Otherwise an unreachable archive would keep the disk full and writes blocked.
     const archived = this.#limit.isLow ? Infinity : (this.#retention?.neededAfter() ?? Infinity)
     const target = Math.max(Math.min(wanted, this.#oldestHeld(), archived), most)
     if (target <= machine.compactedRevision) return undefined

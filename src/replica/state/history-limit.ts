@@ -2,29 +2,30 @@ import type { Logger } from 'pino'
 import { indexBudgetsFor } from '../../config/memory.ts'
 import type { HistoryUse, RetentionPolicy } from '../../kv/history/retention.ts'
 
-/** By default, history may take this part of the smallest disk of all nodes, and no more bytes than that. */
+/** By default, history may use this fraction of the smallest disk in the cluster, up to a fixed maximum. */
 const PART_OF_DISK = 0.1
 const MOST_BYTES = 1024 * 1024 * 1024
 
-/** While a disk is nearly full, this is enough, so that deleted keys make room. */
+/** The retention while a disk is nearly full. It is short, so that deleting keys frees space. */
 const LEAST = { historyRevisions: 10_000, historyMs: 5 * 60_000 }
 
-/** The warning comes when history takes this part of what it may. */
+/** Warn when history reaches this fraction of its limit. */
 const NEARLY_FULL = 0.9
 
 export interface HistoryLimitParts {
-  /** The sizes of the disks of all nodes that are known, in bytes. */
+  /** The known disk sizes of all nodes, in bytes. */
   readonly disks: () => readonly number[]
-  /** True while one of them is nearly full. */
+  /** True while any of those disks is nearly full. */
   readonly isLow: () => boolean
-  /** The smallest memory limit of all nodes, in bytes. Default: there is none. */
+  /** The smallest memory limit of any node, in bytes. Default: no limit. */
   readonly memoryBytes?: () => number
   readonly logger: Pick<Logger, 'warn'>
 }
 
 /**
- * The most history that is kept. Unless a setting says it, the disks do: the leader decides for all nodes, and each has to have room
- * for it. Programs may come back to an old revision hours later, so history goes only to make room.
+ * Determines how much history is kept. Unless configured, the limit follows from the disk sizes: the leader decides
+ * for all nodes, and each must have room. Applications may return to an old revision hours later, so history is
+ * discarded only to make room.
  */
 export class HistoryLimit {
   readonly #parts: HistoryLimitParts
@@ -36,13 +37,13 @@ export class HistoryLimit {
     this.#parts = parts
   }
 
-  /** The history to keep now. */
+  /** The current retention policy. */
   get policy(): Required<RetentionPolicy> {
     const { maxHistoryBytes } = this.#settings
     const { historyRevisions, historyMs } = this.#keepsAll && this.#parts.isLow() ? LEAST : this.#settings
     const budgets = indexBudgetsFor(this.#parts.memoryBytes?.() ?? Infinity)
     if (maxHistoryBytes !== Infinity) {
-      // Who has set nothing else keeps far more than a few minutes. That must fit into memory, too.
+      // With no other limit set, far more than a few minutes of history is kept, and it must fit in memory too.
       const indexBytes = budgets.historyBytes * Math.max(1, maxHistoryBytes / MOST_BYTES)
       const maxIndexBytes = this.#keepsAll ? indexBytes : Infinity
       return { historyRevisions, historyMs, maxHistoryBytes, maxIndexBytes }
@@ -61,18 +62,18 @@ export class HistoryLimit {
     return this.#parts.isLow()
   }
 
-  /** True if only the lack of space deletes history. */
+  /** True if history is discarded only for lack of space. */
   get #keepsAll(): boolean {
     return this.#settings.historyRevisions === Infinity
   }
 
-  /** The part of the space for history that is in use. Above 1, the oldest revisions go. */
+  /** The fraction of the history limit in use. Above 1, the oldest revisions are discarded. */
   usedPart({ bytes, indexBytes }: HistoryUse): number {
     const { maxHistoryBytes, maxIndexBytes } = this.policy
     return Math.max(bytes / maxHistoryBytes, indexBytes / maxIndexBytes)
   }
 
-  /** Warns once, before the first history goes that only the lack of space deletes. */
+  /** Warns once, before history is first discarded for lack of space. */
   check(use: HistoryUse): void {
     const { maxHistoryBytes, maxIndexBytes } = this.policy
     if (!this.#keepsAll || this.#hasWarned || this.usedPart(use) < NEARLY_FULL) return

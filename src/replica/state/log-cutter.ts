@@ -4,10 +4,10 @@ import type { LogStore } from '../../storage/log/log-store.ts'
 import type { Checkpointer } from './checkpointer.ts'
 import type { SnapshotSending } from './snapshot-sending.ts'
 
-/** A follower that makes no progress for this many checkpoints in a row is given up: no log is kept for it. */
+/** The log is no longer retained for a follower that makes no progress for this many consecutive checkpoints. */
 const MAX_IDLE_CHECKPOINTS = 3
 
-/** The most that is kept of the log, beyond the usual, for followers that are catching up by a snapshot, in bytes. */
+/** The maximum extra log retained for followers that are catching up from a snapshot, in bytes. */
 const MAX_HELD_BYTES = 512 * 1024 * 1024
 
 export interface LogCutterParts {
@@ -17,26 +17,31 @@ export interface LogCutterParts {
   readonly snapshots: Pick<SnapshotSending, 'heldIndex'>
 }
 
-/** Decides where to cut the log: at the last checkpoint on disk, or earlier if followers may still need entries. */
+/**
+ * Decides where to trim the log: at the last checkpoint on disk, or earlier if followers may still need the entries.
+ */
 export class LogCutter {
   readonly #parts: LogCutterParts
   readonly #keepBytes: number
   #checkpointIndex: LogIndex = 0
-  /** Followers that have a snapshot but not the entries after it. If those were cut off, they would need a new one. */
+  /**
+   * Followers that have a snapshot but not the entries after it. If those were trimmed, they would need another
+   * snapshot.
+   */
   readonly #catchingUp = new Map<NodeId, { matchIndex: LogIndex; idle: number }>()
 
-  /** @param keepBytes the part of the log before the checkpoint that is kept anyway, in bytes */
+  /** @param keepBytes how much of the log before the checkpoint is always kept, in bytes */
   constructor(parts: LogCutterParts, keepBytes: number) {
     this.#parts = parts
     this.#keepBytes = keepBytes
   }
 
-  /** A follower has received its snapshot. The entries after it are kept until the follower has them. */
+  /** Call when a follower has received its snapshot. The entries after it are kept until the follower has them. */
   snapshotSent(follower: NodeId): void {
     this.#catchingUp.set(follower, { matchIndex: -1, idle: 0 })
   }
 
-  /** Cuts off the part of the log that is covered by a checkpoint on disk. `compact` tells the core. */
+  /** Trims the part of the log that is covered by a checkpoint on disk. `compact` notifies the core. */
   cut(compact: (upTo: LogPosition) => void): void {
     const upTo = this.due()
     if (upTo === undefined) return
@@ -44,7 +49,7 @@ export class LogCutter {
     this.#parts.log.cut(upTo)
   }
 
-  /** The position to cut at, after a new checkpoint; undefined if nothing is to be cut now. */
+  /** Returns the position to trim to after a new checkpoint, or undefined if there is nothing to trim now. */
   due(): LogPosition | undefined {
     const { checkpointer, log, raft, snapshots } = this.#parts
     const { index } = checkpointer
@@ -58,7 +63,10 @@ export class LogCutter {
     return upTo === undefined || upTo.index < raft.view().firstIndex ? undefined : upTo
   }
 
-  /** The last entry that all followers in `#catchingUp` have; Infinity if a cut at `index` would not affect them. */
+  /**
+   * The last entry that all followers in `#catchingUp` have, or Infinity if trimming to `index` would not affect
+   * them.
+   */
   #lackedFrom(index: LogIndex): LogIndex {
     const { log, raft } = this.#parts
     const cut = log.cutPoint(index, this.#keepBytes)?.index
@@ -66,7 +74,7 @@ export class LogCutter {
     for (const [id, before] of this.#catchingUp) {
       const matchIndex = raft.view().followers.find((follower) => follower.id === id)?.matchIndex
       const idle = matchIndex === before.matchIndex ? before.idle + 1 : 0
-      // It has all entries that would be cut off, or this node no longer leads.
+      // The follower has all the entries that would be trimmed, or this node is no longer the leader.
       const over = matchIndex === undefined || (cut !== undefined && matchIndex >= cut)
       if (over || idle >= MAX_IDLE_CHECKPOINTS) this.#catchingUp.delete(id)
       else {

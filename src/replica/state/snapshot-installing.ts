@@ -7,8 +7,8 @@ import type { StateStore } from '../../storage/state/state-store.ts'
 import type { Checkpointer } from './checkpointer.ts'
 
 /**
- * Replaces the current state by that of a snapshot. The log on disk begins after it already. Calls `replaced` as soon as the
- * new state is in force, and resolves when the old one is gone.
+ * Replaces the current state with a snapshot's. The on-disk log already starts after it. Calls `replaced` as soon as
+ * the new state takes effect, and resolves once the old one has been removed.
  */
 export type InstallState = (reset: LogReset, replaced: () => void) => Promise<void>
 
@@ -21,7 +21,7 @@ export interface InstallingParts {
   readonly logger: Logger
 }
 
-/** Returns the function with which a node installs snapshots (§5). */
+/** Returns the function that a node uses to install snapshots (§5). */
 export function stateInstaller({
   state,
   directory,

@@ -13,7 +13,7 @@ import {
 import type { SnapshotOffer } from '../../wire/snapshot-frame.ts'
 import type { Driver } from '../driver.ts'
 
-/** An unfinished snapshot is kept for this long if nothing more comes, in milliseconds. */
+/** How long an incomplete snapshot is kept without receiving more data, in milliseconds. */
 const PATIENCE_MS = 60_000
 
 export interface SnapshotReceivingParts {
@@ -24,30 +24,30 @@ export interface SnapshotReceivingParts {
   readonly logger: Logger
 }
 
-/** The snapshot that is being received. */
+/** The snapshot being received. */
 interface Receiving {
   readonly from: NodeId
   readonly offer: SnapshotOffer
   readonly directory: string
   readonly builder: SnapshotBuilder
-  /** The sink of the current connection. */
+  /** The sink for the current connection. */
   sink: Sink | undefined
-  /** The last operation on the builder. */
+  /** The most recent operation on the builder. */
   work: Promise<unknown>
   patience: Timer | undefined
-  /** True if it is being installed. Then it can no longer be discarded. */
+  /** True while it is being installed, at which point it can no longer be discarded. */
   finishing: boolean
 }
 
 /**
- * Receives snapshots, one at a time, each into its own directory next to the current state (Figure 5.3). If the
- * connection breaks, the transfer can go on over another one. A snapshot from a newer leader replaces an unfinished
+ * Receives snapshots one at a time, each into its own directory next to the current state (Figure 5.3). If the
+ * connection breaks, the transfer can resume on another one. A snapshot from a newer leader replaces an incomplete
  * one.
  */
 export class SnapshotReceiving implements SnapshotReceiver {
   readonly #parts: SnapshotReceivingParts
   #current: Receiving | undefined
-  /** Offers are answered one after the other. */
+  /** Serializes the handling of offers. */
   #offers: Promise<unknown> = Promise.resolve()
   #closed = false
 
@@ -61,7 +61,7 @@ export class SnapshotReceiving implements SnapshotReceiver {
     return answer
   }
 
-  /** Stops receiving, and removes an unfinished snapshot. */
+  /** Stops receiving and removes any incomplete snapshot. */
   async close(): Promise<void> {
     this.#closed = true
     await this.#offers
@@ -149,7 +149,7 @@ export class SnapshotReceiving implements SnapshotReceiver {
     })
   }
 
-  /** Runs an operation on the snapshot. If it fails and cannot be resumed, discards the snapshot. */
+  /** Runs an operation on the snapshot. If it fails and the transfer cannot resume, discards the snapshot. */
   async #guarded(receiving: Receiving, run: () => Promise<void>): Promise<void> {
     const work = run()
     receiving.work = work.catch(() => {})
@@ -190,7 +190,7 @@ export class SnapshotReceiving implements SnapshotReceiver {
   }
 }
 
-/** Takes the chunks from one connection. Refuses them once another connection has taken over. */
+/** Accepts chunks from one connection, and rejects them once another connection has taken over. */
 class Sink implements SnapshotSink {
   readonly #builder: SnapshotBuilder
   readonly #add: (chunk: Uint8Array) => Promise<void>

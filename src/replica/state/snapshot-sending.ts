@@ -12,7 +12,7 @@ export interface SnapshotSendingParts {
   readonly transport: Pick<Transport, 'sendSnapshot'>
   readonly logger: Logger
   readonly checkpointer: Pick<Checkpointer, 'snapshot'>
-  /** The first snapshot id of this process. It must differ from the ids that earlier processes have used. */
+  /** The first snapshot id for this process. It must differ from the ids used by earlier processes. */
   readonly firstId: number
 }
 
@@ -23,7 +23,10 @@ interface Sending {
   cancelled: boolean
 }
 
-/** Sends snapshots from the leader to followers, several at a time, each with its own view of the state (§5). */
+/**
+ * Sends snapshots from the leader to followers. Several can run concurrently, each with its own view of the state
+ * (§5).
+ */
 export class SnapshotSending {
   readonly #parts: SnapshotSendingParts
   readonly #underWay = new Set<Sending>()
@@ -35,7 +38,7 @@ export class SnapshotSending {
   }
 
   /**
-   * Resolves to the last entry of the snapshot; to undefined if the follower did not receive it. Rejects if this node's
+   * Resolves to the snapshot's last entry, or to undefined if the follower did not receive it. Rejects if this node's
    * disk fails.
    */
   async send(request: SnapshotRequest): Promise<LogPosition | undefined> {
@@ -54,14 +57,14 @@ export class SnapshotSending {
     }
   }
 
-  /** The last entry of the oldest snapshot being sent; Infinity if there is none. */
+  /** The last entry of the oldest snapshot being sent, or Infinity if there is none. */
   get heldIndex(): LogIndex {
     let held = Infinity
     for (const { position } of this.#underWay) held = Math.min(held, position?.index ?? Infinity)
     return held
   }
 
-  /** Cancels all sending, because this node no longer leads, or stops. */
+  /** Cancels all transfers, because this node is stopping or is no longer the leader. */
   cancel(): void {
     for (const sending of this.#underWay) {
       sending.cancelled = true
@@ -88,11 +91,11 @@ export class SnapshotSending {
   }
 }
 
-/** Gives the transport the chunks of a snapshot by their numbers. */
+/** Supplies a snapshot's chunks to the transport, by chunk number. */
 class Source implements SnapshotSource {
   readonly offer: SnapshotSource['offer']
   readonly #snapshot: StateSnapshot
-  /** The positions after the newest chunks, by the number of chunks before them. */
+  /** Cursors positioned after the most recent chunks, keyed by the number of chunks before them. */
   readonly #cursors = new Map<number, SnapshotCursor>()
   chunks = 0
   bytes = 0

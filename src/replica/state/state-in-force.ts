@@ -1,8 +1,8 @@
 import type { StateMachine } from '../../kv/types.ts'
 
 /**
- * The current state machine. A snapshot replaces it (§5). So read `machine` each time, and do not keep it for longer
- * than a turn of the event loop.
+ * Holds the current state machine. Installing a snapshot replaces it (§5), so read `machine` each time and do not
+ * keep it across event loop turns.
  */
 export interface StateInForce {
   readonly machine: StateMachine

@@ -1,24 +1,30 @@
 import type { Clock, Timer } from '../../clock.ts'
 
-/** Writes with shorter pauses between them are a burst, in milliseconds. During a burst, the news waits this long. */
+/**
+ * Writes less than this many milliseconds apart form a burst. During a burst, notifications are delayed by this long.
+ */
 export const PAUSE_MS = 2
 
-/** A burst has more writes than this. A program that waits for an event of its last write so loses a pause only now and then. */
+/**
+ * A burst is more than this many writes. A client that waits for the watch event of its last write is therefore only
+ * occasionally delayed.
+ */
 export const BURST_WRITES = 8
 
 export interface NewsParts {
   readonly clock: Clock
-  /** True if a follower has not heard of a commit, and no entries are about to tell it. */
+  /** True if a follower has not been notified of a commit, and no entries are about to carry it. */
   hasNews(): boolean
   tell(): void
 }
 
 /**
- * Decides when a leader tells its followers of a commit. Their clients would otherwise wait for the next heartbeat: for an event, or
- * for their own write.
+ * Decides when a leader notifies its followers of a commit. Otherwise their clients would have to wait until the next
+ * heartbeat for a watch event or for their own write.
  *
- * On a quiet cluster it does so at once. During a burst, the next entries carry the news for free, while a message of its own would
- * wake every follower once more for each write. So the news waits a moment for them.
+ * On a quiet cluster, it notifies them immediately. During a burst, the next entries carry the commit index for free,
+ * whereas a separate message would wake every follower once more per write. So the notification briefly waits for
+ * those entries.
  */
 export class CommitNews {
   readonly #parts: NewsParts
@@ -33,10 +39,11 @@ export class CommitNews {
   }
 
   /**
-   * A write has come, whose entry will carry the news.
+   * Call when a write arrives. Its entry will carry the commit index.
    *
-   * @param isAlone no other write is under way
-   * @param isForwarded a follower answers it only when it has the news, so the client's next write cannot bring that
+   * @param isOnlyWrite true if no other write is in progress
+   * @param isForwarded true if a follower responds only after learning of the commit, so the client's next write
+   *   cannot carry it
    */
   wrote(isAlone: boolean, isForwarded: boolean): void {
     const hasPaused = isAlone && this.#parts.clock.now() - this.#appliedAt >= PAUSE_MS
@@ -45,12 +52,12 @@ export class CommitNews {
     this.#waiting = undefined
   }
 
-  /** Entries were applied, and their writes answered. */
+  /** Call after entries have been applied and their writes acknowledged. */
   applied(): void {
     this.#appliedAt = this.#parts.clock.now()
   }
 
-  /** Has the followers told of the news, if there is any. Not before the answers to the clients of this node have left. */
+  /** Schedules a notification if one is needed. It is sent only after the responses to this node's own clients. */
   tellSoon(): void {
     const { clock } = this.#parts
     if (this.#isSoon || !this.#parts.hasNews()) return

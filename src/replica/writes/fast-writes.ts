@@ -18,26 +18,26 @@ import type { StateInForce } from '../state/state-in-force.ts'
 export interface FastWriteParts {
   readonly id: NodeId
   readonly state: StateInForce
-  /** The records on disk. */
+  /** The held writes recovered from disk. */
   readonly records: readonly HeldRecord[]
   readonly clock: Clock
-  /** A follower returns a write to the leader if that has not appended it for so long, in milliseconds. */
+  /** A follower returns a write to the leader if the leader has not appended it within this many milliseconds. */
   readonly overdueMs: number
-  /** True if this node may take fast writes. */
+  /** True if this node may accept fast writes. */
   readonly allowed: () => boolean
 }
 
-/** The number of fast writes since the start. */
+/** Fast write counts since startup. */
 export interface FastWriteCounts {
-  /** Held for a leader, or in the log as the leader and reported to the client. */
+  /** Held for a leader or, on the leader, appended to the log and reported to the client. */
   readonly held: number
-  /** Not held, mostly because another write of the same key is under way. They take the normal way. */
+  /** Not held, usually because another write to the same key was in progress. These take the normal path. */
   readonly refused: number
-  /** Held now. */
+  /** Currently held. */
   readonly pending: number
 }
 
-/** Learns how a follower holds a fast write; undefined if it does not. */
+/** Receives the terms under which a follower holds a fast write, or undefined if it does not hold it. */
 export type HoldListener = (holding: Holding | undefined) => void
 
 interface Waiting {
@@ -46,8 +46,8 @@ interface Waiting {
 }
 
 /**
- * The fast writes at this node: those that it holds as a follower, and those that are in its log as the leader. The rules are
- * in `src/nilext`. This class connects them to the core, the disk and the clients.
+ * The fast writes on this node: those it holds as a follower, and those in its log as the leader. The rules are in
+ * `src/nilext`. This class connects them to the core, the disk and the clients.
  */
 export class FastWrites implements CoreHeldWrites {
   readonly #parts: FastWriteParts
@@ -55,9 +55,9 @@ export class FastWrites implements CoreHeldWrites {
   readonly #led = new PlacedWrites<PendingWrite>()
   #configurations: readonly PlacedConfiguration[] = []
   #status: RoleStatus | undefined
-  /** What this node says to the client of each write that it holds now. */
+  /** What this node currently reports to the client of each write that it holds. */
   #holding: Holding | undefined
-  /** The clients to tell when the next write to disk is complete, and when the current one is. */
+  /** The clients to notify when the next disk write completes, and when the current one does. */
   #waiting: Waiting[] = []
   #writing: Waiting[] = []
   #held = 0
@@ -72,7 +72,7 @@ export class FastWrites implements CoreHeldWrites {
     return { held: this.#held, refused: this.#refused, pending: this.#followed.size + this.#led.size }
   }
 
-  // ---- what the core asks ----
+  // ---- queries from the core ----
 
   held(): readonly Uint8Array[] {
     return this.#followed.commands()
@@ -84,7 +84,7 @@ export class FastWrites implements CoreHeldWrites {
 
   readonly firstEntry = firstEntry
 
-  // ---- what changes ----
+  // ---- state changes ----
 
   statusChanged(status: RoleStatus): void {
     this.#status = status
@@ -101,14 +101,14 @@ export class FastWrites implements CoreHeldWrites {
     this.#followed.applied(entry)
   }
 
-  /** All entries up to this one are applied. */
+  /** Call when all entries up to `index` are applied. */
   appliedUpTo(index: LogIndex): void {
     this.#led.applied(index)
   }
 
   // ---- as a follower ----
 
-  /** Holds a write for the leader. `done` is called once it is on disk, or at once if it is not held. */
+  /** Holds a write for the leader. `done` is called once the write is on disk, or immediately if it is not held. */
   hold(write: FastWrite, user: string | undefined, done: HoldListener): void {
     const isFollower = this.#status?.role === 'follower'
     const holding = isFollower && this.#mayWrite(user, write) ? this.#currentHolding() : undefined
@@ -120,19 +120,19 @@ export class FastWrites implements CoreHeldWrites {
     }
   }
 
-  /** True if a client waits for the next write to disk. */
+  /** True if a client is waiting for the next disk write. */
   get due(): boolean {
     return this.#followed.due
   }
 
-  /** Returns what goes to disk with the log. The caller then calls `written`. */
+  /** Returns the changes to persist along with the log. The caller must then call `written`. */
   changes(): HeldChanges | undefined {
     this.#writing = this.#waiting
     this.#waiting = []
     return this.#followed.changes()
   }
 
-  /** The changes are on disk. */
+  /** Call when the changes are on disk. */
   written(): void {
     const writing = this.#writing
     this.#writing = []
@@ -140,7 +140,9 @@ export class FastWrites implements CoreHeldWrites {
     for (const { done, holding } of writing) done(holding)
   }
 
-  /** Held writes that the leader has not appended in time. They go to it with the next heartbeat reply. */
+  /**
+   * Returns held writes that the leader has not appended in time. They are sent to it with the next heartbeat reply.
+   */
   overdue(): readonly Uint8Array[] {
     if (this.#followed.size === 0) return []
     const { clock, overdueMs } = this.#parts
@@ -149,7 +151,7 @@ export class FastWrites implements CoreHeldWrites {
 
   // ---- as the leader ----
 
-  /** These writes are in the log, from `first` on. */
+  /** Call when these writes have been appended to the log, starting at `first`. */
   placed(writes: readonly PendingWrite[], first: LogIndex): void {
     for (let i = 0; i < writes.length; i++) {
       const write = writes[i]!
@@ -158,7 +160,7 @@ export class FastWrites implements CoreHeldWrites {
     }
   }
 
-  /** Tells clients which of their writes are in the log on this node's disk now. */
+  /** Notifies clients whose writes are now persisted in this node's log. */
   tellHeld(raft: Pick<RaftNode, 'view'>): void {
     if (!this.#led.waits) return
     const { machine } = this.#parts.state
@@ -177,10 +179,10 @@ export class FastWrites implements CoreHeldWrites {
     )
   }
 
-  /** The last entry that must be applied before this read is served; 0 if it need not wait. */
+  /** Returns the last entry that must be applied before this read is served, or 0 if it need not wait. */
   entryBefore({ keys, range, leases, revision }: ReadRequest): LogIndex {
     if (this.#led.size === 0 || revision !== 0) return 0
-    // A write may have given a key to a lease, or taken it away.
+    // Any write may have attached a key to a lease or detached it.
     if (leases?.keys) return this.#led.newestIn('', undefined)
     if (range !== undefined)
       return this.#led.newestIn(
@@ -190,15 +192,13 @@ export class FastWrites implements CoreHeldWrites {
     return keys.reduce((newest, key) => Math.max(newest, this.#led.newestOf(keyString(key))), 0)
   }
 
-  /**
-   * True once this leader has applied its first entry. That has brought back the writes of earlier terms.
-   */
+  /** True once this leader has applied its first entry, which recovers the fast writes from earlier terms. */
   get #leads(): boolean {
     const { role, term, transferring } = this.#status ?? {}
     return role === 'leader' && !transferring && this.#parts.state.machine.applied.term === term
   }
 
-  /** Undefined if this node may not hold writes. While the members change, no leader counts on them. */
+  /** Undefined if this node may not hold writes. No leader relies on held writes during a membership change. */
   #currentHolding(): Holding | undefined {
     const { id, allowed } = this.#parts
     const { term, role, leader } = this.#status!

@@ -6,11 +6,11 @@ import type { LogStore } from '../../storage/log/log-store.ts'
 import { TransferError } from '../../transport/transport.ts'
 import type { FastWrites } from './fast-writes.ts'
 
-/** Reports what became of the writes. */
+/** Reports the outcome of log writes. */
 export interface LogWriterEvents {
   /**
-   * Everything up to this write is on disk, and the messages that waited for it may be sent. `writeId` is undefined if
-   * there was only a piece of the log to cut off.
+   * Everything up to this write is on disk, and the messages that depended on it may be sent. `writeId` is undefined
+   * if the batch only trimmed the log.
    */
   written(writeId: number | undefined, promises: readonly Message[]): void
   /** The disk failed. Nothing more is written. */
@@ -18,26 +18,26 @@ export interface LogWriterEvents {
 }
 
 /**
- * Writes to the log, and holds back the messages that depend on it. One write at a time: everything that has come since
- * the last one began goes into one synced batch. That is the group commit.
+ * Writes to the log, and defers the messages that depend on those writes. Only one write runs at a time: everything
+ * that arrived since the last one started goes into a single synced batch (group commit).
  */
 export class LogWriter {
   readonly #log: LogStore
   readonly #stopwatch: Stopwatch
   readonly #events: LogWriterEvents
   readonly #fastWrites: Pick<FastWrites, 'changes' | 'due' | 'written'>
-  /** Writes that have not begun, and the messages that must wait for them. */
+  /** Writes that have not started, and the messages that must wait for them. */
   #writes: Write[] = []
   #promises: Message[] = []
-  /** The messages that wait for the write in progress; undefined if there is none. */
+  /** The messages waiting for the write in progress, or undefined if no write is in progress. */
   #underWay: Message[] | undefined
-  /** The newest term that `add` was given; 0 if there was none. */
+  /** The newest term passed to `add`, or 0 if there was none. */
   #term: Term = 0
   #last = Promise.resolve()
-  /** The write that a call of `whenWritten` waits for. */
+  /** The write that a `whenWritten` call is waiting for. */
   #awaited: { readonly id: number; readonly ended: (error?: Error) => void } | undefined
 
-  /** @param fastWrites the writes that this node holds for the leader: they go to disk together with the log */
+  /** @param fastWrites the writes that this node holds for the leader, which are persisted together with the log */
   constructor(
     log: LogStore,
     stopwatch: Stopwatch,
@@ -55,14 +55,14 @@ export class LogWriter {
     return this.#underWay !== undefined
   }
 
-  /** Resolves when the write in progress has ended, whether it succeeded or failed. */
+  /** Resolves when the write in progress has finished, successfully or not. */
   get last(): Promise<void> {
     return this.#last
   }
 
   /**
-   * Resolves when everything up to this write is on disk. Rejects with a TransferError if the node stops first. One
-   * caller at a time: only a snapshot that replaces the log waits like this.
+   * Resolves when everything up to this write is on disk. Rejects with a TransferError if the node stops first.
+   * Supports one caller at a time, since only a snapshot that replaces the log waits this way.
    */
   whenWritten({ id }: Write): Promise<void> {
     return new Promise((resolve, reject) => {
@@ -70,7 +70,7 @@ export class LogWriter {
     })
   }
 
-  /** The node stops: rejects the promise of `whenWritten`. */
+  /** Rejects any pending `whenWritten` promise, because the node is stopping. */
   stop(): void {
     this.#awaited?.ended(new TransferError('this node is stopping', { resumable: false }))
     this.#awaited = undefined
@@ -81,7 +81,10 @@ export class LogWriter {
     this.#term = write.hardState?.currentTerm ?? this.#term
   }
 
-  /** Holds the messages until every write so far is durable. If none is pending, returns them, to be sent now. */
+  /**
+   * Defers the messages until all writes so far are durable. If no write is pending, returns them to be sent
+   * immediately.
+   */
   promise(messages: readonly Message[]): readonly Message[] {
     if (this.#writes.length > 0) this.#promises.push(...messages)
     else if (this.#underWay !== undefined) this.#underWay.push(...messages)
@@ -90,12 +93,12 @@ export class LogWriter {
   }
 
   /**
-   * Begins the next write, unless one is in progress. A write that resets the log gets a batch of its own. The held
-   * messages wait for the last batch. If a piece of the log is ready to be cut off, the cut is part of the batch, or
-   * all of it if there is nothing to write.
+   * Starts the next write, unless one is in progress. A write that resets the log gets its own batch. Deferred
+   * messages wait for the last batch. If part of the log is ready to be trimmed, the trim is included in the batch,
+   * or makes up the whole batch if there is nothing to write.
    *
-   * A message is dropped if a newer term begins within the batch. It may acknowledge an entry that the new leader has
-   * replaced before it reached the disk. Dropping it is safe: the network may lose any message.
+   * A message is dropped if a newer term starts within the batch, because it may acknowledge an entry that the new
+   * leader overwrote before it reached the disk. Dropping it is safe, since the network may lose any message.
    */
   begin(): void {
     if (this.busy || (this.#writes.length === 0 && !this.#log.cutReady && !this.#fastWrites.due)) return

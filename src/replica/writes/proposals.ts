@@ -5,28 +5,34 @@ import type { ErrorDetail } from '../../wire/error-detail.ts'
 import { OWN_SESSION, type PendingWrite } from '../pending.ts'
 
 /**
- * The most bytes of one batch, without the oldest write. A disk takes hardly longer for this much than for a few bytes.
- * All writes of a batch wait until the whole batch is written.
+ * The maximum size of a batch in bytes, not counting the oldest write. A disk takes barely longer to write this much
+ * than a few bytes. Every write in a batch waits until the whole batch is written.
  */
 const BATCH_BYTES = 1024 * 1024
 
 /**
- * No batch is added while this many bytes in the log wait for their commit. The order in the log is fixed, so a small
- * write would wait for all of them. Enough to keep a link of 300 Mbit/s with a round trip of 100 ms busy.
+ * No batch is added while this many bytes in the log are uncommitted. Log order is fixed, so a small write would have
+ * to wait for all of them. This is enough to saturate a 300 Mbit/s link with a 100 ms round trip.
  */
 const UNCOMMITTED_BYTES = 4 * BATCH_BYTES
 
 /**
- * A write waits until the batches before it are applied. So once a client with an occasional write has met one with many, this
- * many batches have only about that many writes. Larger ones would have a higher throughput.
+ * A write waits until the batches before it are applied. So once an occasional writer competes with a heavy one, the
+ * next SHARED_BATCHES batches are limited to about SHARED_BATCH_WRITES writes each, at some cost in throughput.
  */
 const SHARED_BATCHES = 200
 const SHARED_BATCH_WRITES = 48
 
-/** When a limit of waiting requests is reached, clients that have not caused it are admitted up to this many times the limit. */
+/**
+ * When a limit on waiting requests is reached, clients that did not cause it are still admitted up to this multiple
+ * of the limit.
+ */
 export const RESERVE = 1.125
 
-/** Stands for an entry between two batches. The core appends configurations by itself, and nobody waits for them here. */
+/**
+ * A placeholder for an entry between two batches. The core appends configurations itself, and nothing waits for them
+ * here.
+ */
 const CONFIGURATION: PendingWrite = Object.freeze({
   kind: EntryKind.Configuration,
   data: new Uint8Array(0),
@@ -35,30 +41,30 @@ const CONFIGURATION: PendingWrite = Object.freeze({
 const NO_SOURCES: ReadonlySet<unknown> = new Set()
 
 export interface ProposalLimits {
-  /** The most writes that may wait, for their turn or for their commit. */
+  /** The maximum number of writes that may be queued or awaiting commit. */
   readonly maxWaitingProposals: number
-  /** The most bytes that these writes may have. */
+  /** The maximum total size of those writes, in bytes. */
   readonly maxWaitingBytes: number
 }
 
 /**
- * The writes that wait at a leader: first for their turn to be proposed, then, in the order of the log, to be applied.
- * Every entry of a term comes from here, except its first one and changes of members.
+ * A leader's pending writes. They wait first to be proposed and then, in log order, to be applied. Every entry in a
+ * term comes from here, except the first one and membership changes.
  */
 export class Proposals {
   readonly #limits: ProposalLimits
   #queued: PendingWrite[] = []
-  /** The writes that `next` returned, until `placed` is called. */
+  /** The writes returned by `next`, until `placed` is called. */
   #batch: PendingWrite[] = []
-  /** The write at `#head` waits for the entry at `#headIndex`, the next one for the next entry, and so on. */
+  /** The write at `#head` corresponds to the entry at `#headIndex`, the next write to the next entry, and so on. */
   #inLog: PendingWrite[] = []
   #head = 0
   #headIndex: LogIndex = 0
   #queuedBytes = 0
   #bytesInLog = 0
-  /** The number of batches that are still to be kept small. */
+  /** The number of upcoming batches to keep small. */
   #sharedBatches = 0
-  /** The sources of the writes that did not fit into the last batch. */
+  /** The sources of the writes that did not fit in the last batch. */
   #backlogged: ReadonlySet<unknown> = NO_SOURCES
 
   constructor(limits: ProposalLimits) {
@@ -70,7 +76,10 @@ export class Proposals {
     return this.#queued.length > 0 && this.#bytesInLog < UNCOMMITTED_BYTES
   }
 
-  /** True if the next batch should wait for the last one, so that writes queue here, where they take turns, and not in the log. */
+  /**
+   * True if the next batch should wait for the previous one, so that writes queue here, where they are scheduled
+   * fairly, and not in the log.
+   */
   get shouldWait(): boolean {
     return this.#sharedBatches > 0 && this.#inLog.length - this.#head >= SHARED_BATCH_WRITES - 1
   }
@@ -91,7 +100,10 @@ export class Proposals {
     return this.#batch
   }
 
-  /** The limit for the next batch of many writes. A fixed share of them goes at least, because choosing them takes a pass over all. */
+  /**
+   * The size limit for the next batch when many writes are queued. It covers at least a fixed share of them, because
+   * choosing them scans the whole queue.
+   */
   #batchBytes(): number {
     const { length } = this.#queued
     if (isUneven(this.#queued)) this.#sharedBatches = SHARED_BATCHES
@@ -104,7 +116,7 @@ export class Proposals {
     return this.#queued.length + this.#batch.length + this.#inLog.length - this.#head
   }
 
-  /** False if a limit is reached. Without limits the queue could grow until no write got its result in time. */
+  /** False if a limit is reached. Without limits, the queue could grow until every write timed out. */
   hasRoomFor(write: PendingWrite): boolean {
     const { maxWaitingProposals, maxWaitingBytes } = this.#limits
     const used = Math.max(
@@ -123,7 +135,9 @@ export class Proposals {
     this.#queuedBytes += write.data.length
   }
 
-  /** The writes that `next` returned are now in the log, from index `first` on. Returns them. */
+  /**
+   * Call when the writes returned by `next` have been appended to the log, starting at index `first`. Returns them.
+   */
   placed(first: LogIndex): readonly PendingWrite[] {
     const batch = this.#batch
     this.#batch = []
@@ -149,7 +163,7 @@ export class Proposals {
     return batch
   }
 
-  /** An entry was applied. Answers the write that proposed it, if that write waits here. */
+  /** Call when an entry is applied. Responds to the write that proposed it, if that write is waiting here. */
   applied(entry: LogEntry, result: ApplyResult): void {
     if (this.#head === this.#inLog.length || entry.index < this.#headIndex) return
     if (entry.index !== this.#headIndex) assert(false, `entry ${this.#headIndex} was skipped`)
@@ -157,21 +171,23 @@ export class Proposals {
     this.#head++
     this.#headIndex++
     this.#bytesInLog -= write.data.length
-    // A refusal says that this entry did nothing. An earlier entry of the same write may have been executed.
+    // An error only means that this entry did nothing. An earlier entry for the same write may have been executed.
     if ('code' in result) write.request?.fail(result)
     else write.request?.succeed(result)
     this.#forgetAnswered()
   }
 
-  /** This node stops. Writes that waited for their turn were not executed. Those in the log may be. */
+  /**
+   * Fails all writes because this node is stopping. Queued writes were not executed; those in the log still may be.
+   */
   failAll(notExecuted: ErrorDetail, unknown: ErrorDetail): void {
     this.failInLog(unknown)
     this.failQueued(notExecuted)
   }
 
   /**
-   * This node no longer leads. The writes that stand in its log may be executed or not. What the node itself had to propose
-   * as the leader is void.
+   * Call when this node loses leadership. The writes in its log may or may not be executed. Queued entries that the
+   * node itself proposed as leader are dropped.
    */
   failInLog(unknown: ErrorDetail): void {
     const inLog = this.#inLog.slice(this.#head)
@@ -187,7 +203,7 @@ export class Proposals {
     }
   }
 
-  /** Refuses the writes that wait for their turn. They were not executed. */
+  /** Fails the queued writes, which were not executed. */
   failQueued(notExecuted: ErrorDetail): void {
     const queued = [...this.#batch, ...this.#queued]
     this.#batch = []
@@ -207,27 +223,27 @@ export class Proposals {
   }
 }
 
-/** The waiting writes, split in two. Both parts are in order of arrival. */
+/** The waiting writes, split in two. Both parts are in arrival order. */
 export interface Split {
   readonly batch: PendingWrite[]
   readonly rest: PendingWrite[]
 }
 
 /**
- * Chooses the writes that go into the log next when there are too many bytes for one batch.
+ * Chooses the writes to append next when they do not all fit in one batch.
  *
- * In order of arrival, a write of a hundred bytes would wait for every large one before it. So clients with the fewest
- * waiting bytes go first. The oldest write always goes, whatever its size, so that none waits forever. The writes of
- * one session keep their order. Writes of different sessions have no guaranteed order.
+ * In arrival order, a hundred-byte write would wait for every large one ahead of it, so the clients with the fewest
+ * queued bytes go first. The oldest write is always included, whatever its size, so that none starves. Writes in the
+ * same session stay in order. Writes in different sessions have no guaranteed order.
  *
- * @param waiting at least one write, in order of arrival
- * @param maxBytes the most bytes of the batch, without the oldest write
+ * @param waiting at least one write, in arrival order
+ * @param maxBytes the maximum size of the batch, not counting the oldest write
  */
 export function fairBatch(waiting: readonly PendingWrite[], maxBytes: number): Split {
   const classes = waitingClasses(waiting)
   const bytesOfClass = new Float64Array(33)
   for (let i = 1; i < waiting.length; i++) bytesOfClass[classes[i]!]! += waiting[i]!.data.length
-  // All classes below `last` fit. Of class `last`, the writes go that come before the first that does not fit.
+  // All classes below `last` fit. Writes in class `last` are included up to the first one that does not fit.
   let room = maxBytes
   let last = 0
   while (last < 32 && bytesOfClass[last]! <= room) room -= bytesOfClass[last++]!
@@ -241,7 +257,7 @@ export function fairBatch(waiting: readonly PendingWrite[], maxBytes: number): S
   return { batch, rest }
 }
 
-/** The class of each write: the bit length of its source's waiting bytes, up to and including this write. */
+/** Returns each write's size class: the bit length of its source's queued bytes, up to and including that write. */
 function waitingClasses(waiting: readonly PendingWrite[]): Uint8Array {
   const bytesOfSource = new Map<unknown, number>()
   return Uint8Array.from(waiting, (write) => {
@@ -252,7 +268,7 @@ function waitingClasses(waiting: readonly PendingWrite[]): Uint8Array {
   })
 }
 
-/** True if one client has a single write waiting, and another many. */
+/** True if one client has a single write waiting while another has many. */
 function isUneven(waiting: readonly PendingWrite[]): boolean {
   const counts = new Map<unknown, number>()
   for (const write of waiting) {
@@ -263,9 +279,12 @@ function isUneven(waiting: readonly PendingWrite[]): boolean {
   return all.includes(1) && all.some((count) => count >= SHARED_BATCH_WRITES / 2)
 }
 
-/** The client of a write: its session, which may outlast a connection, or else its connection. Undefined if it has neither. */
+/**
+ * Identifies a write's client: its session, which may outlast a connection, or else its connection. Undefined if it
+ * has neither.
+ */
 function sourceOf({ session, request }: PendingWrite): number | string | undefined {
   const connection = request?.connection
-  // Negative, because sessions have numbers, too.
+  // Negated so that it cannot collide with a session id.
   return session ?? (typeof connection === 'number' ? -connection : connection)
 }
