@@ -28,15 +28,15 @@ interface StreamContext {
   /** See `IncomingStream`. */
   readonly peerName: string | undefined
   readonly certified: readonly string[] | undefined
-  /** The client's deadline, in milliseconds since 1970; Infinity if it has none. */
+  /** The client's deadline, in milliseconds since the epoch; Infinity if it has none. */
   readonly deadline: number
-  /** The size of the largest message that is accepted, in bytes. */
+  /** Maximum size of a received message, in bytes. */
   readonly maxBytes: number
   readonly writer: MessageWriter
   readonly backlog: Backlog
 }
 
-/** The server's end of a message stream. */
+/** The server side of a message stream. */
 export class AcceptedStream implements IncomingStream, StreamListener, MessageTaker {
   readonly context: StreamContext
   readonly #stream: Http2Stream
@@ -44,7 +44,7 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageTa
   readonly #timer: NodeJS.Timeout | undefined
   #listener: IncomingListener | undefined
   #hasBegun = false
-  /** The status with which this side has ended the stream. */
+  /** The status with which this side ended the stream. */
   #last: CallStatus | undefined
   readonly #messages: Decompressor
 
@@ -97,7 +97,7 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageTa
     return this.context.backlog.isFull
   }
 
-  /** Sends the response headers. Otherwise they are sent with the first message. */
+  /** Sends the response headers now instead of with the first message. */
   begin(metadata?: Metadata): void {
     if (this.#hasBegun || this.#last !== undefined) return
     this.#hasBegun = true
@@ -122,7 +122,7 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageTa
     this.finish(why)
   }
 
-  /** Ends the stream after all messages that were sent. */
+  /** Ends the stream after all queued messages. */
   finish(last: CallStatus): void {
     if (this.#last !== undefined) return
     this.#last = last
@@ -149,7 +149,7 @@ export class AcceptedStream implements IncomingStream, StreamListener, MessageTa
     this.#stream.resume()
   }
 
-  // ---- events of the stream ----
+  // ---- stream events ----
 
   headers(): void {}
 

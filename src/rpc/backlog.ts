@@ -1,32 +1,40 @@
 import { type Clock, systemClock } from '../clock.ts'
 
-/** The reads of a client are refused while more than this waits for it, in bytes. */
+/** A client's reads are rejected while its backlog exceeds this many bytes. */
 const CONGESTED_BYTES = 16 * 1024 * 1024
 
-/** A client is disconnected if more than this waits for it, in bytes, unless it is reading. */
+/** A client whose backlog exceeds this many bytes is disconnected, unless it is reading. */
 const FULL_BYTES = 64 * 1024 * 1024
 
-/** A client is reading if it has taken this many bytes within this many milliseconds. */
+/** A client counts as reading if it has consumed this many bytes within this many milliseconds. */
 const PROGRESS_BYTES = 256 * 1024
 const PROGRESS_MS = 10_000
 
-/** The bytes by which clients that are reading may exceed the limit at which a node disconnects the others. */
+/**
+ * Extra bytes allowed for clients that are reading, beyond the node-wide limit at which the others are disconnected.
+ */
 const READERS_BYTES = 128 * 1024 * 1024
 
-/** The limits for the whole node do not concern clients with less than this waiting, in bytes. */
+/** Clients with a backlog below this many bytes are exempt from the node-wide limits. */
 const MODEST_BYTES = 1024 * 1024
 
-/** Waiting streams go on only when no more than this waits for their client, in bytes. Otherwise each packet would wake them. */
+/**
+ * Blocked streams resume only once the client's backlog falls to this many bytes. Otherwise every packet would wake
+ * them.
+ */
 const RELIEVED_BYTES = CONGESTED_BYTES / 2
 
-/** The limit of a node that has plenty of memory, in bytes. */
+/** The limit for a node with plenty of memory, in bytes. */
 export const AMPLE_BYTES = 256 * 1024 * 1024
 
-/** The total size of the answers that the clients of a node have not read. */
+/** The total size of the responses that a node's clients have not yet read. */
 export class NodeBacklog {
-  /** In bytes, including the memory around the answers. */
+  /** In bytes, including per-response memory overhead. */
   bytes = 0
-  /** Beyond this, clients with much waiting have their reads refused. Beyond twice as much, those that do not read are disconnected. */
+  /**
+   * Above this, reads from clients with a large backlog are rejected. Above twice this, clients that are not reading
+   * are disconnected.
+   */
   readonly limit: number
   readonly clock: Pick<Clock, 'now'>
 
@@ -37,15 +45,15 @@ export class NodeBacklog {
 }
 
 /**
- * The size of the answers that one client has not read. HTTP/2 lets clients send requests without reading the answers. Each
- * stream that another node forwards counts as a client.
+ * The size of the responses that one client has not yet read. HTTP/2 lets clients send requests without reading the
+ * responses. Each stream forwarded by another node counts as a separate client.
  */
 export class Backlog {
   readonly #node: NodeBacklog
-  /** Streams to tell when the client has read much of what waited for it. */
+  /** Streams to notify when the backlog has drained. */
   readonly streams = new Set<{ relieved(): void }>()
   #bytes = 0
-  /** The bytes that the client has taken since it last made progress, and the time of that. */
+  /** Bytes consumed since the client last made progress, and when that was. */
   #taken = 0
   #progressAt = -Infinity
 
@@ -53,7 +61,7 @@ export class Backlog {
     this.#node = node
   }
 
-  /** True if reads should be refused. */
+  /** True if reads should be rejected. */
   get isCongested(): boolean {
     const isNodeCongested = this.#bytes > MODEST_BYTES && this.#node.bytes > this.#node.limit
     return this.#bytes > CONGESTED_BYTES || isNodeCongested
@@ -67,7 +75,11 @@ export class Backlog {
     return clock.now() - this.#progressAt > PROGRESS_MS || bytes > 2 * limit + READERS_BYTES
   }
 
-  /** Adds to the size. @param bytes negative if they are no longer waiting */
+  /**
+   * Adjusts the backlog.
+   *
+   * @param bytes negative for bytes that are no longer queued
+   */
   add(bytes: number): void {
     const before = this.#bytes
     this.#bytes += bytes

@@ -10,13 +10,15 @@ import { MessageReader, MessageWriter, type MessageTaker } from './message-frami
 import { status } from './status.ts'
 
 export interface CallOptions {
-  /** The size of the largest message that is accepted, in bytes. Default: no limit. */
+  /** Maximum size of a received message, in bytes. Default: no limit. */
   readonly maxMessageBytes?: number | undefined
-  /** Additional headers of this call. */
+  /** Additional headers for this call. */
   readonly headers?: readonly Field[]
 }
 
-/** The status of a stream that was reset while its connection stays open, by the `ErrorCode` (gRPC over HTTP/2, "Errors"). */
+/**
+ * Maps the `ErrorCode` of a stream reset to a status, when the connection stays open (gRPC over HTTP/2, "Errors").
+ */
 function statusOfReset(code: number): StreamStatus {
   const reset = (grpc: number, details: string): StreamStatus => ({ code: grpc, details, isReset: true })
   switch (code) {
@@ -31,7 +33,7 @@ function statusOfReset(code: number): StreamStatus {
   return reset(status.INTERNAL, `the peer reset the stream with HTTP/2 error code ${code}`)
 }
 
-/** The client's end of a message stream, on a connection that may have other streams. */
+/** The client side of a message stream, on a connection that it may share with other streams. */
 export class CalledStream implements MessageStream, StreamListener, MessageTaker {
   readonly #connection: DialedConnection
   readonly #listener: MessageListener
@@ -40,16 +42,22 @@ export class CalledStream implements MessageStream, StreamListener, MessageTaker
   readonly #reader: MessageReader
   readonly #maxBytes: number
   readonly #messages: Decompressor
-  /** The status that the server has sent. */
+  /** The status sent by the server. */
   #status: StreamStatus | undefined
   #isOver = false
-  /** The trailers of the call; undefined if the server has sent none. */
+  /** The call's trailers; undefined if the server sent none. */
   trailers: Headers | undefined
 
-  /** True if the server refused the stream without processing it (RFC 9113, section 8.7). The call can be repeated. */
+  /**
+   * True if the server refused the stream without processing it (RFC 9113, section 8.7). The call is safe to retry.
+   */
   isRefused = false
 
-  /** Begins the call. @param path `/service/method` */
+  /**
+   * Starts the call.
+   *
+   * @param path `/service/method`
+   */
   constructor(connection: DialedConnection, path: string, options: CallOptions, listener: MessageListener) {
     this.#connection = connection
     this.#listener = listener
@@ -98,7 +106,7 @@ export class CalledStream implements MessageStream, StreamListener, MessageTaker
     this.#stream.resume()
   }
 
-  // ---- events of the stream ----
+  // ---- stream events ----
 
   headers(headers: Headers): void {
     this.#messages.encoding = headers.get('grpc-encoding') ?? this.#messages.encoding
@@ -106,7 +114,7 @@ export class CalledStream implements MessageStream, StreamListener, MessageTaker
     if (this.#status !== undefined) this.trailers = headers
     else {
       const notGrpc = httpStatusOf(headers)
-      // What follows is a page, and no message.
+      // The body is a web page, not a gRPC message.
       if (notGrpc !== undefined) this.#breakOff(notGrpc)
       else if (!this.#isOver) this.#listener.begun?.()
     }
@@ -135,7 +143,7 @@ export class CalledStream implements MessageStream, StreamListener, MessageTaker
   }
 
   ended(): void {
-    // A server always sends a status, so the call is lost without one.
+    // A server always sends a status, so a missing one means that the call was interrupted.
     const last = this.#status ?? { code: status.UNAVAILABLE, details: 'the connection was lost' }
     this.#messages.inOrder(() => this.#close(last))
   }
@@ -157,19 +165,20 @@ export class CalledStream implements MessageStream, StreamListener, MessageTaker
   #close(last: StreamStatus): void {
     if (this.#isOver) return
     this.#isOver = true
-    // The server has answered, so it does not need the rest of the request (gRPC over HTTP/2, "Early Server Closure").
+    // The server has responded, so it does not need the rest of the request (gRPC over HTTP/2, "Early Server
+    // Closure").
     this.#stream.reset(ErrorCode.NoError)
     this.#listener.closed(last.code === status.OK ? undefined : last)
   }
 }
 
 /**
- * A stream with a connection of its own. Both begin and end together. So aborting the stream also drops all data that is
+ * A stream with a dedicated connection that opens and closes with it. Aborting the stream therefore drops any data
  * stuck in the connection, and the next stream does not depend on a connection that may be dead.
  */
 export class DialedStream extends CalledStream {
   /**
-   * Begins to connect. The stream can be used immediately.
+   * Starts connecting. The stream can be used immediately.
    *
    * @param address `host:port`, or `[host]:port` for IPv6
    * @param path `/service/method`
@@ -185,7 +194,7 @@ export class DialedStream extends CalledStream {
   }
 }
 
-/** The status in headers or trailers; undefined if they have none. */
+/** Reads the status from headers or trailers; undefined if there is none. */
 function statusOf(headers: Headers): StreamStatus | undefined {
   const code = headers.get('grpc-status')
   if (code === undefined) return undefined

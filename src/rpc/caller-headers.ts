@@ -4,24 +4,24 @@ import type { Field } from './http2/hpack.ts'
 import type { Caller } from './message-stream.ts'
 import { type TraceContext, validTrace } from '../wire/trace-context.ts'
 
-/** The header with the name of the client for whom a node forwards a call. */
+/** Names the client on whose behalf a node forwards a call. */
 const CALLER_HEADER = 'balsa-caller'
 
 /**
- * The credentials in the headers of a request, with their scheme (RFC 9110, section 11.4). Programs written for etcd send a token
- * without one, in a header of their own or in the usual one.
+ * Returns the request's credentials, including their scheme (RFC 9110, section 11.4). etcd clients send a bare token,
+ * in either the `token` or the `authorization` header.
  */
 export function authorizationIn(headers: Pick<Headers, 'get'>): string | undefined {
   const given = headers.get('authorization') ?? headers.get('token')
   return given === undefined || given.includes(' ') ? given : `Bearer ${given}`
 }
 
-/** True if a program written for etcd asks to be told soon if there is no leader. */
+/** True if an etcd client wants the request to fail fast when there is no leader. */
 export function needsLeader(headers: Pick<Headers, 'get'>): boolean {
   return headers.get('hasleader') === 'true'
 }
 
-/** The W3C trace context in the headers of a request; undefined if they have no valid one. */
+/** The request's W3C trace context; undefined if it is missing or invalid. */
 export function traceIn(headers: Pick<Headers, 'get'>): TraceContext | undefined {
   const traceparent = headers.get('traceparent')
   return traceparent === undefined
@@ -29,7 +29,10 @@ export function traceIn(headers: Pick<Headers, 'get'>): TraceContext | undefined
     : validTrace({ traceparent, tracestate: headers.get('tracestate') })
 }
 
-/** The headers that tell another node who has made a call. Without them, the node would seem to ask for itself. */
+/**
+ * Headers that identify the original caller to another node. Without them, the call would appear to be the node's
+ * own.
+ */
 export function callerHeaders(
   { peerName = '', authorization }: Caller,
   trace?: TraceContext,
@@ -41,26 +44,26 @@ export function callerHeaders(
   return headers
 }
 
-/** The client for whom a node has forwarded a call. The headers must come from a node that has proved who it is. */
+/** The client on whose behalf a node forwarded a call. The headers must come from an authenticated node. */
 export function callerOf(headers: Headers): string | undefined {
   const name = headers.get(CALLER_HEADER)
   if (name === undefined || name === '') return undefined
   try {
     return decodeURIComponent(name)
   } catch {
-    return '' // Nobody has this name.
+    return '' // Matches no user.
   }
 }
 
-/** True if a node asks for itself, and not for a client. */
+/** True if a node is calling on its own behalf, not a client's. */
 export function isFromNode(headers: Headers): boolean {
   return headers.get(CALLER_HEADER) === undefined
 }
 
-/** Browsers send the first with every POST, and proxies add one of the others. */
+/** Browsers send the first of these with every POST, and proxies add one of the others. */
 const RELAYED = Object.freeze(['origin', 'forwarded', 'x-forwarded-for', 'x-real-ip', 'via'])
 
-/** True if a program on this machine makes the call for itself: neither for a web page nor as a proxy. */
+/** True if the call comes directly from a program on this machine, not from a web page or through a proxy. */
 export function isLocalCall(
   { remoteAddress, localAddress }: Pick<Socket, 'localAddress' | 'remoteAddress'>,
   headers: Pick<Headers, 'get'>,
@@ -72,7 +75,7 @@ export function isLocalCall(
 
 let lastConnection = 0
 
-/** Returns a number for `Caller.connection`. */
+/** Returns a new value for `Caller.connection`. */
 export function nextConnectionNumber(): number {
   return ++lastConnection
 }

@@ -9,31 +9,31 @@ import { timeoutOf } from './timeouts.ts'
 /** Receives the result of a call. */
 export interface CallListener {
   answered(response: Uint8Array, trailers: Headers | undefined): void
-  /** @param trailers the server's trailers; undefined if it has sent none */
+  /** @param trailers the server's trailers; undefined if it sent none */
   failed(why: StreamStatus, trailers: Headers | undefined): void
 }
 
-/** Makes calls to one address, all on one connection. After a loss, the next call opens a new connection. */
+/** Makes calls to one address over a single connection. If the connection is lost, the next call opens a new one. */
 export class Channel {
   /** `host:port` */
   readonly address: string
   readonly #options: DialOptions
   #connection: DialedConnection | undefined
 
-  /** Does not connect yet. The first call does. */
+  /** Connects lazily, on the first call. */
   constructor(address: string, options: DialOptions) {
     this.address = address
     this.#options = options
   }
 
   /**
-   * Makes a unary call. If the server refuses it without processing it, for example because it is about to stop, the call is
-   * repeated once.
+   * Makes a unary call. If the server refuses it without processing it, for example because it is shutting down, the
+   * call is retried once.
    *
    * @param path `/service/method`
-   * @param timeoutMs the time-out of the call; Infinity for none
-   * @param more additional headers of this call
-   * @returns what cancels the call; no result follows then
+   * @param timeoutMs the call's timeout; Infinity for none
+   * @param extraHeaders additional headers for this call
+   * @returns a handle that cancels the call, after which no result is delivered
    */
   call(
     path: string,
@@ -65,13 +65,17 @@ export class Channel {
     return { abort: () => current.abort() }
   }
 
-  /** Opens a stream. @param headers additional headers of this call */
+  /**
+   * Opens a stream.
+   *
+   * @param headers additional headers for this call
+   */
   stream(path: string, listener: MessageListener, headers: readonly Field[] = []): MessageStream {
     const { maxMessageBytes } = this.#options
     return new CalledStream(this.#open(), path, { maxMessageBytes, headers }, listener)
   }
 
-  /** Closes the connection, and fails all its calls. The next call opens a new connection. */
+  /** Closes the connection and fails all of its calls. The next call opens a new connection. */
   close(): void {
     this.#connection?.close()
     this.#connection = undefined

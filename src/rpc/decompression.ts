@@ -7,14 +7,14 @@ const DECOMPRESSORS: ReadonlyMap<string, typeof gunzip> = new Map([
   ['deflate', inflate],
 ])
 
-/** The `grpc-accept-encoding` of this side. */
+/** The value that this side sends as `grpc-accept-encoding`. */
 export const ACCEPTED_ENCODINGS: string = ['identity', ...DECOMPRESSORS.keys()].join()
 
 /**
- * Decompresses a message. Calls `done` later, with the message or with an error.
+ * Decompresses a message. Calls `done` asynchronously, with the result or an error.
  *
- * @param encoding the `grpc-encoding` of the call
- * @param maxBytes the largest size of the decompressed message
+ * @param encoding the call's `grpc-encoding`
+ * @param maxBytes maximum size of the decompressed message
  */
 export function decompress(
   message: Uint8Array,
@@ -45,12 +45,15 @@ export class Decompressor {
   readonly #maxBytes: number
   readonly #take: (message: Uint8Array) => void
   readonly #fail: (why: StreamStatus) => void
-  /** Resolves when all earlier messages have been passed on; undefined if they have. */
+  /** Resolves when all earlier messages have been delivered; undefined if none are pending. */
   #busy: Promise<void> | undefined
   /** The `grpc-encoding` of the messages. */
   encoding = 'identity'
 
-  /** @param take receives each message @param fail is called if a message cannot be decompressed */
+  /**
+   * @param deliver receives each message
+   * @param fail called if a message cannot be decompressed
+   */
   constructor(maxBytes: number, take: (message: Uint8Array) => void, fail: (why: StreamStatus) => void) {
     this.#maxBytes = maxBytes
     this.#take = take
@@ -62,7 +65,7 @@ export class Decompressor {
     else this.#wait((this.#busy ?? Promise.resolve()).then(() => this.#decompress(message)))
   }
 
-  /** Calls `run` after all earlier messages have been passed on. */
+  /** Calls `run` after all earlier messages have been delivered. */
   inOrder(run: () => void): void {
     if (this.#busy === undefined) run()
     else this.#wait(this.#busy.then(run))

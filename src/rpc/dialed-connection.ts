@@ -11,25 +11,25 @@ import { certificateOf } from './tls/certificate.ts'
 import { secure, type DialTls } from './tls/dialing.ts'
 
 export interface DialOptions {
-  /** The size of the largest message that is accepted, in bytes. Default: no limit. */
+  /** Maximum size of a received message, in bytes. Default: no limit. */
   readonly maxMessageBytes?: number
-  /** The other side may send this many bytes before this one has read them. Default: 64 KiB. */
+  /** Flow-control window: how many unread bytes the peer may send. Default: 64 KiB. */
   readonly windowBytes?: number
-  /** Pings the other side when it is quiet, and closes the connection if nothing arrives in time. Default: no pings. */
+  /** Pings an idle peer, and closes the connection if nothing arrives in time. Default: no pings. */
   readonly keepalive?: KeepaliveOptions
   /** If true, the connection does not keep the process running. */
   readonly background?: boolean
-  /** Closes the connection with its last stream. */
+  /** Closes the connection when its last stream closes. */
   readonly closeWhenIdle?: boolean
-  /** Additional headers of all calls. */
+  /** Additional headers for every call. */
   readonly headers?: Readonly<Record<string, string>>
-  /** Opens the connections, and remembers which addresses of a name work. */
+  /** Opens connections, and remembers which of a host name's addresses work. */
   readonly hosts?: Hosts
   /** Default: no TLS. */
   readonly tls?: DialTls | undefined
 }
 
-/** A connection to an address. Streams may begin before it is established. */
+/** An outgoing connection. Streams can be opened before it is established. */
 export class DialedConnection implements ConnectionListener, Pingable {
   readonly #address: string
   readonly #options: DialOptions
@@ -55,23 +55,27 @@ export class DialedConnection implements ConnectionListener, Pingable {
     })
   }
 
-  /** True if new streams may begin. */
+  /** True if new streams can be opened. */
   get isOpen(): boolean {
     return this.#connection.isOpen
   }
 
-  /** True if the connection is closed. */
   get isClosed(): boolean {
     return this.#connection.isClosed
   }
 
-  /** The status of the streams that were lost with the connection. */
+  /** The status for streams that were lost with the connection. */
   get failure(): StreamStatus {
     const details = this.#connection.why ?? 'the connection was lost'
     return this.#failure ?? { code: status.UNAVAILABLE, details }
   }
 
-  /** Begins a call. @param path `/service/method` @param more additional headers of this call */
+  /**
+   * Starts a call.
+   *
+   * @param path `/service/method`
+   * @param extraHeaders additional headers for this call
+   */
   call(path: string, more: readonly Field[], listener: StreamListener): Http2Stream {
     const headers = encodeHeaders([
       [':method', 'POST'],
@@ -89,7 +93,7 @@ export class DialedConnection implements ConnectionListener, Pingable {
   /** Closes the connection and its streams immediately. */
   close(): void {
     this.#connection.destroy()
-    // Also ends an attempt to connect.
+    // This also cancels a connection attempt in progress.
     this.#host.close()
   }
 
@@ -101,7 +105,7 @@ export class DialedConnection implements ConnectionListener, Pingable {
     this.#connection.sendPing(heard)
   }
 
-  // ---- events of the connection ----
+  // ---- connection events ----
 
   /** The server's settings have arrived, so the address works. */
   ready(): void {
@@ -157,7 +161,9 @@ export class DialedConnection implements ConnectionListener, Pingable {
   }
 }
 
-/** Splits an address. An invalid one is taken for the name of a host, which is not found then. */
+/**
+ * Splits an address into host and port. An invalid address is treated as a host name, which then fails to resolve.
+ */
 export function splitAddress(address: string): { host: string; port: number } {
   const [, bracketed, plain, port] = /^(?:\[(.+)\]|(.+)):(\d{1,5})$/.exec(address) ?? []
   const host = bracketed ?? plain

@@ -2,10 +2,10 @@ import { Metadata, status, type StatusObject } from '@grpc/grpc-js'
 import { GRPC_STATUS } from '../errors.ts'
 import { encodeErrorDetail, ERROR_TRAILER, type ErrorDetail } from '../wire/error-detail.ts'
 
-/** Longer messages are shortened, because some clients refuse headers of 8 KiB and more. */
+/** Longer messages are truncated, because some clients reject headers of 8 KiB or more. */
 const MOST_CHARACTERS = 900
 
-/** The status for a failed unary call: gRPC's own code for any client, and a typed detail for Balsa's. */
+/** The status for a failed unary call: a standard gRPC code for any client, plus a typed detail for Balsa's. */
 export function grpcError(detail: ErrorDetail): StatusObject {
   const isLong = detail.message.length > MOST_CHARACTERS
   const message = isLong ? `${detail.message.slice(0, MOST_CHARACTERS - 1)}…` : detail.message

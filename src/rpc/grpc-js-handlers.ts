@@ -11,15 +11,15 @@ import type { CallStatus } from './trailers.ts'
 
 type Method = MethodDefinition<unknown, unknown>
 type Done = (error: unknown, response?: unknown, trailer?: Metadata) => void
-/** The implementation of a method of any of gRPC's four kinds, as written for grpc-js. */
+/** A grpc-js method implementation, of any of gRPC's four method types. */
 type Implementation = (call: ServiceCall, done?: Done) => void
 
-/** A handler that writes has to wait while more than this is unsent, in bytes. */
+/** A handler's writes block while more than this many bytes are unsent. */
 const ENOUGH_BYTES = 256 * 1024
 
 /**
- * Runs a service that was written for the server of grpc-js, such as health or reflection. Returns its handlers by path. Throws if a
- * method has no implementation.
+ * Adapts a service written for the grpc-js server, such as health or reflection. Returns its handlers by path. Throws
+ * if a method has no implementation.
  */
 export function handlersOf(
   definition: ServiceDefinition,
@@ -53,14 +53,14 @@ function begin(call: ServiceCall, method: Method, run: Implementation): void {
   else call.whenAsked(start)
 }
 
-/** A call with the interface that grpc-js gives to handlers. */
+/** A call with the interface that grpc-js passes to handlers. */
 class ServiceCall extends Duplex {
   readonly metadata: Metadata
   request: unknown = undefined
   cancelled = false
   readonly #stream: AcceptedStream
   readonly #method: Method
-  /** Continues a write that waits for the client. */
+  /** Resumes a write that is waiting for the client. */
   #waiting: (() => void) | undefined
   #hasEnded = false
   #asked: (() => void) | undefined
@@ -71,7 +71,7 @@ class ServiceCall extends Duplex {
     this.#stream = stream
     this.#method = method
     this.metadata = metadataOf(stream)
-    // A handler may emit an error to end the call with it.
+    // A handler may end the call by emitting an error.
     this.on('error', (error) => stream.finish(statusOf(error)))
     stream.hear({
       message: (bytes) => this.#message(bytes),
@@ -81,17 +81,17 @@ class ServiceCall extends Duplex {
     })
   }
 
-  /** The path of the method. */
+  /** The method's path. */
   getPath(): string {
     return this.#stream.context.path
   }
 
-  /** The address of the client. */
+  /** The client's address. */
   getPeer(): string {
     return this.#stream.context.peer
   }
 
-  /** The common name of the client's certificate, also if another node forwards the call. Undefined if it has shown none. */
+  /** The common name in the client's certificate, even for a forwarded call. Undefined if it presented none. */
   get peerName(): string | undefined {
     return this.#stream.context.peerName
   }
@@ -112,12 +112,12 @@ class ServiceCall extends Duplex {
     this.#stream.begin(metadata)
   }
 
-  /** Calls `run` when the request of a unary call has arrived. */
+  /** Calls `run` once the request of a unary call has arrived. */
   whenAsked(run: () => void): void {
     this.#asked = run
   }
 
-  /** Ends a call that has one response. */
+  /** Completes a call that has a single response. */
   answer(error: unknown, response: unknown, trailer: Metadata | undefined): void {
     if (error !== null && error !== undefined) {
       this.#stream.finish({ ...statusOf(error), ...(trailer && { metadata: trailer }) })
@@ -127,7 +127,12 @@ class ServiceCall extends Duplex {
     this.#stream.finish({ code: status.OK, details: '', ...(trailer && { metadata: trailer }) })
   }
 
-  /** Ends the call with an error. @param what what went wrong @param error its cause */
+  /**
+   * Ends the call with an error.
+   *
+   * @param summary what went wrong
+   * @param error the cause
+   */
   fail(code: number, what: string, error: unknown): void {
     this.#stream.finish({
       code,
@@ -135,7 +140,7 @@ class ServiceCall extends Duplex {
     })
   }
 
-  /** Ends the stream of responses, optionally with metadata. */
+  /** Ends the response stream, optionally with trailing metadata. */
   override end(...last: unknown[]): this {
     const [first] = last
     if (first instanceof Metadata) {
@@ -162,7 +167,7 @@ class ServiceCall extends Duplex {
 
   #send(response: unknown): void {
     if (this.#stream.full) {
-      // The client sends many calls and does not read the answers.
+      // The client keeps sending calls without reading the responses.
       this.#stream.abort()
       this.#closed(true)
       return
@@ -218,14 +223,14 @@ class ServiceCall extends Duplex {
     this.#go()
     if (!this.#method.requestStream || this.readableEnded) this.destroy()
     else {
-      // Ends the stream of requests normally, because a loop over a destroyed stream would throw.
+      // End the request stream normally, because iterating over a destroyed stream would throw.
       this.once('end', () => this.destroy())
       this.#endRequests()
     }
   }
 }
 
-/** The names that grpc-js accepts as metadata. For others, it would print a warning with every call. */
+/** The metadata names and values that grpc-js accepts. For any others, it would print a warning on every call. */
 const NAME = /^[0-9a-z_.-]+$/
 const VALUE = /^[ -~]*$/
 
@@ -238,7 +243,7 @@ function metadataOf({ context }: AcceptedStream): Metadata {
   return Metadata.fromHttp2Headers(fields)
 }
 
-/** Converts the error of a handler to a status. */
+/** Converts a handler's error to a status. */
 function statusOf(error: unknown): CallStatus {
   const { code, details, message, metadata } = error as Partial<Record<string, unknown>>
   return {

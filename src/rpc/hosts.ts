@@ -2,25 +2,29 @@ import { lookup } from 'node:dns/promises'
 import { connect, isIP, isIPv6, type Socket } from 'node:net'
 import { systemClock, type Clock, type Timer } from '../clock.ts'
 
-/** The delay before the next address is tried too, in milliseconds (RFC 8305, section 5). */
+/** Delay before the next address is tried in parallel, in milliseconds (RFC 8305, section 5). */
 const HEAD_START_MS = 250
 
-/** Name resolution, connections and time. Tests have their own. */
+/** Name resolution, connections and time. Tests substitute their own. */
 export interface Network {
   readonly clock: Clock
-  /** The addresses of a name, the best first. Rejects where there are none. */
+  /** Resolves a name to its addresses, in order of preference. Rejects if there are none. */
   lookup(name: string): Promise<readonly string[]>
-  /** Begins to connect, as `net.connect` does. */
+  /** Starts connecting, like `net.connect`. */
   connect(address: string, port: number): Socket
 }
 
-/** Receives the result of an attempt to connect: one of the two, once, after `Hosts.connect` has returned. */
+/**
+ * Receives the result of a connection attempt. Exactly one method is called, once, after `Hosts.connect` has
+ * returned.
+ */
 interface HostListener {
-  /** The socket is connected. Closing it is still the task of the `HostConnection`. */
+  /** The socket is connected. The `HostConnection` is still responsible for closing it. */
   connected(socket: Socket): void
   /**
-   * No address could be reached.
-   * @param why in words, for each address
+   * No address was reachable.
+   *
+   * @param details a description of the failure for each address
    * @param local true if this process or machine lacked a resource, so that no connection was attempted
    */
   failed(why: string, local: boolean): void
@@ -28,22 +32,23 @@ interface HostListener {
 
 /** An attempt to connect to a host, and the resulting connection. */
 export interface HostConnection {
-  /** The other side has answered, so its address is tried first from now on. */
+  /** Records that the peer has responded, so that its address is tried first from now on. */
   proven(): void
-  /** Closes all sockets. No event follows. */
+  /** Closes all sockets. No further events are delivered. */
   close(): void
 }
 
 /**
- * Connects to hosts by name or address. A name can have several addresses (a headless service in Kubernetes, DNS round
- * robin), and some of them may drop packets instead of refusing. So the next address is tried after a short delay, beside
- * the earlier ones, and the first that connects wins (RFC 8305).
+ * Connects to hosts by name or address. A name can have several addresses (a headless service in Kubernetes,
+ * round-robin DNS), and some of them may drop packets instead of refusing the connection. So after a short delay, the
+ * next address is tried in parallel with the earlier ones, and the first to connect wins (RFC 8305).
  *
- * The results are remembered. The address that worked last is tried first, the one that failed last is tried last.
+ * Results are remembered: the address that worked most recently is tried first, and the one that failed most recently
+ * last.
  */
 export class Hosts {
   readonly #network: Network
-  /** Results by name and address: negative if it worked, positive if it failed. A larger distance from 0 is newer. */
+  /** Results by name and address: negative for success, positive for failure. A larger magnitude is more recent. */
   readonly #records = new Map<string, Map<string, number>>()
   #results = 0
 
@@ -51,7 +56,7 @@ export class Hosts {
     this.#network = network
   }
 
-  /** @param host a name, or an address without brackets, which is not looked up */
+  /** @param host a name, or an IP address without brackets, which needs no lookup */
   connect(host: string, port: number, listener: HostListener): HostConnection {
     const race = new Race(port, this.#network, listener, (address, worked) => {
       if (isIP(host) === 0) this.#record(host, address, worked)
@@ -62,7 +67,7 @@ export class Hosts {
   }
 
   #lookUp(name: string, race: Race): void {
-    // The name server may be slow or down although the host itself works.
+    // The DNS server may be slow or down even though the host itself is up.
     const timer = this.#network.clock.after(HEAD_START_MS, () =>
       race.add(this.#working(name), { last: false }),
     )
@@ -84,7 +89,7 @@ export class Hosts {
     this.#records.set(name, record.set(address, worked ? -this.#results : this.#results))
   }
 
-  /** The addresses that worked at the last attempt. */
+  /** The addresses whose last attempt succeeded. */
   #working(name: string): string[] {
     const record = [...(this.#records.get(name) ?? [])].filter(([, result]) => result < 0)
     return record.sort(([, one], [, other]) => one - other).map(([address]) => address)
@@ -94,7 +99,7 @@ export class Hosts {
     const before = this.#records.get(name)
     const resultOf = (address: string): number => before?.get(address) ?? 0
     const known = addresses.filter((address) => before?.has(address))
-    // Forgets the addresses that the name no longer has.
+    // Forget addresses that the name no longer resolves to.
     this.#records.set(name, new Map(known.map((address) => [address, resultOf(address)])))
     return interleaved(addresses).sort((one, other) => resultOf(one) - resultOf(other))
   }
@@ -106,13 +111,13 @@ class Race implements HostConnection {
   readonly #network: Network
   readonly #listener: HostListener
   readonly #record: (address: string, worked: boolean) => void
-  /** The attempts in order. After one has won, only that one. */
+  /** The attempts in progress, in order. Once one has won, only that one. */
   readonly #sockets = new Map<string, Socket>()
   readonly #tried = new Set<string>()
   readonly #failures: Error[] = []
   #waiting: string[] = []
   #headStart: Timer | undefined
-  /** True if all addresses are known. */
+  /** True once all addresses are known. */
   #complete = false
   #over = false
 
@@ -128,7 +133,11 @@ class Race implements HostConnection {
     this.#record = record
   }
 
-  /** Adds addresses to those that are still to be tried. @param last whether there are no others */
+  /**
+   * Queues addresses to try.
+   *
+   * @param last true if no more will follow
+   */
   add(addresses: readonly string[], { last }: { last: boolean }): void {
     this.#complete = last
     for (const address of addresses) {
@@ -137,7 +146,7 @@ class Race implements HostConnection {
     if (this.#headStart === undefined) this.#next()
   }
 
-  /** No more addresses follow. @param why the reason */
+  /** Records that the lookup failed, so no more addresses will follow. */
   fail(why: Error): void {
     this.#failures.push(why)
     this.add([], { last: true })
@@ -196,7 +205,7 @@ class Race implements HostConnection {
     this.#listener.connected(winner)
   }
 
-  /** Calls `late` if the address has not answered after the delay. Next time, it is tried later. */
+  /** Calls `onTimeout` if the address has not responded within the delay, and lowers its priority for next time. */
   #watch(address: string, late: () => void): void {
     this.#headStart?.cancel()
     this.#headStart = this.#network.clock.after(HEAD_START_MS, () => {
@@ -207,7 +216,7 @@ class Race implements HostConnection {
   }
 }
 
-/** The errors of a machine that has no file descriptor, port or memory left for a connection. */
+/** Errors that mean this machine has run out of file descriptors, ports or memory. */
 const LOCAL: ReadonlySet<string | undefined> = new Set([
   'EMFILE',
   'ENFILE',
@@ -220,7 +229,7 @@ function isLocal(error: NodeJS.ErrnoException): boolean {
   return LOCAL.has(error.code)
 }
 
-/** Alternates IPv6 and IPv4, beginning with the family of the first address (RFC 8305, section 4). */
+/** Alternates IPv6 and IPv4, starting with the family of the first address (RFC 8305, section 4). */
 function interleaved(addresses: readonly string[]): string[] {
   const first = addresses.filter((address) => isIPv6(address) === isIPv6(addresses[0]!))
   const second = addresses.filter((address) => !first.includes(address))

@@ -3,9 +3,10 @@ import type { StreamStatus } from './message-stream.ts'
 import { status } from './status.ts'
 
 /**
- * The meaning of an HTTP status of a proxy: its code of gRPC, its name, and what to look for. Codes are those of
- * https://github.com/grpc/grpc/blob/master/doc/http-grpc-status-mapping.md, with two differences. All statuses for which another try may
- * help are UNAVAILABLE, and where gRPC says INTERNAL or UNKNOWN, it is UNIMPLEMENTED: somebody has to correct an address or a proxy.
+ * Maps a proxy's HTTP status to a gRPC code, the status name, and advice. The codes follow
+ * https://github.com/grpc/grpc/blob/master/doc/http-grpc-status-mapping.md, with two differences: every status worth
+ * retrying is UNAVAILABLE, and INTERNAL and UNKNOWN become UNIMPLEMENTED, because an address or a proxy has to be
+ * fixed.
  */
 const MEANINGS: Readonly<Record<string, readonly [code: number, name: string, advice: string]>> = {
   401: [status.UNAUTHENTICATED, 'Unauthorized', 'a proxy requires authentication'],
@@ -30,19 +31,19 @@ const MEANINGS: Readonly<Record<string, readonly [code: number, name: string, ad
   504: [status.UNAVAILABLE, 'Gateway Timeout', 'a proxy timed out waiting for a node'],
 }
 
-/** Statuses from 500 on for which another try is pointless: what was asked is not supported, or somebody has to log in first. */
+/** 5xx statuses that are not worth retrying: the request is unsupported, or a login is required first. */
 const LASTING: ReadonlySet<string> = new Set(['501', '505', '511'])
 
-/** The longest address of a redirection that is shown, in characters. */
+/** Maximum length of a redirect URL shown in a message, in characters. */
 const MAX_LOCATION = 200
 
 /**
- * The status of a call that a proxy or a web server has answered instead of a gRPC server. Undefined if these headers may be those of a
- * gRPC server. They have no `grpc-status`, which would count more.
+ * The status for a call that got its response from a proxy or web server instead of a gRPC server. Undefined if the
+ * headers could have come from a gRPC server. The headers must have no `grpc-status`, which would take precedence.
  */
 export function httpStatusOf(headers: Headers): StreamStatus | undefined {
   const http = headers.get(':status')
-  // Nothing is settled by an interim answer (RFC 9110, section 15.2).
+  // An interim response is not conclusive (RFC 9110, section 15.2).
   if (http === undefined || http.startsWith('1')) return undefined
   if (http !== '200') return statusFor(http, headers.get('location'))
   const type = headers.get('content-type')
@@ -51,7 +52,7 @@ export function httpStatusOf(headers: Headers): StreamStatus | undefined {
   return { code: status.UNIMPLEMENTED, details }
 }
 
-/** The status of a connection on which the other side speaks HTTP/1. Undefined if these are not the first bytes of such an answer. */
+/** The status for a connection whose peer speaks HTTP/1. Undefined if these bytes do not start an HTTP/1 response. */
 export function http1StatusOf(first: Uint8Array, hasTls: boolean): StreamStatus | undefined {
   const [, http] = /^HTTP\/1\.\d (\d{3})/.exec(Buffer.from(first.subarray(0, 16)).toString('latin1')) ?? []
   if (http === undefined) return undefined
@@ -74,7 +75,7 @@ function unnamed(http: string, location: string | undefined): readonly [number, 
   return [status.UNIMPLEMENTED, '', 'the server does not speak gRPC']
 }
 
-/** Text of the other side, which may be anything, for a message on one line. */
+/** Sanitizes untrusted text from the peer for use in a one-line message. */
 function printable(text: string): string {
   const short = text.length > MAX_LOCATION ? `${text.slice(0, MAX_LOCATION)}…` : text
   return short.replace(/[^\x20-\x7e…]/g, '?')

@@ -1,26 +1,25 @@
 import type { Clock, Timer } from '../clock.ts'
 
-/** The settings of a keepalive. */
 export interface KeepaliveOptions {
   /** A ping is sent after this long without traffic, in milliseconds. */
   readonly everyMs: number
-  /** The connection is dead if nothing at all arrives for this long after a ping, in milliseconds. */
+  /** The connection is considered dead if nothing arrives for this long after a ping, in milliseconds. */
   readonly timeoutMs: number
   readonly clock: Clock
 }
 
-/** A connection that is checked. */
+/** A connection that can be pinged. */
 export interface Pingable {
-  /** The number of bytes that were sent. */
+  /** The number of bytes sent so far. */
   readonly bytesWritten: number
-  /** Sends a ping. Calls `heard` when it is answered. */
+  /** Sends a ping. Calls `onAck` when it is acknowledged. */
   sendPing(heard: () => void): void
 }
 
 /**
- * Pings the other side of a quiet connection. Every byte that arrives counts as an answer: on a slow link, the answer to a ping has to
- * wait for all data that was sent before it. For the same reason, a side that only receives still pings: its sender may be waiting for
- * a sign of life.
+ * Pings the peer on an idle connection. Any received byte counts as a response, because on a slow link the
+ * acknowledgment queues behind all data sent before it. For the same reason, a side that only receives still pings:
+ * the sender may be waiting for a sign of life.
  */
 export class Keepalive {
   readonly #watched: Pingable
@@ -29,12 +28,12 @@ export class Keepalive {
   #timer: Timer
   #stopped = false
   #heardAt = -Infinity
-  /** The number of pieces that have arrived. */
+  /** The number of chunks received. */
   #arrivals = 0
-  /** The number of bytes that had been sent when the timer was set. */
+  /** The value of `bytesWritten` when the timer was set. */
   #written = 0
 
-  /** @param silent is called once, if nothing has arrived in time */
+  /** @param onTimeout called once, if nothing arrives in time */
   constructor(watched: Pingable, options: KeepaliveOptions, silent: () => void) {
     this.#watched = watched
     this.#options = options
@@ -42,13 +41,13 @@ export class Keepalive {
     this.#timer = this.#askLater()
   }
 
-  /** Something has arrived. */
+  /** Records that data has arrived. */
   heard(): void {
     this.#arrivals++
     this.#heardAt = this.#options.clock.now()
   }
 
-  /** The connection is closed. */
+  /** Stops pinging, once the connection is closed. */
   stop(): void {
     this.#stopped = true
     this.#timer.cancel()
@@ -69,7 +68,7 @@ export class Keepalive {
   #ask(): void {
     const { clock, timeoutMs } = this.#options
     const before = this.#arrivals
-    // If this process was held up, the answer may have arrived already. Handle that first.
+    // If this process was stalled, the response may already have arrived. Process it first.
     this.#timer = clock.after(timeoutMs, () => clock.soon(() => this.#judge(before)))
     this.#watched.sendPing(() => {
       if (this.#stopped) return

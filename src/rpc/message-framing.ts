@@ -1,21 +1,24 @@
 import { NO_BYTES } from '../wire/protobuf.ts'
 import type { Http2Stream } from './http2/stream.ts'
 
-/** Every message begins with a compression flag and its length in four bytes (gRPC over HTTP/2, "Requests"). */
+/** Every message starts with a compression flag and a four-byte length (gRPC over HTTP/2, "Requests"). */
 export const PREFIX_BYTES = 5
 
-/** The first buffer for a message, in bytes. It grows as data arrives, because a sender can announce any length for free. */
+/**
+ * Initial buffer size for a message, in bytes. It grows as data arrives, because announcing a huge length costs the
+ * sender nothing.
+ */
 const FIRST_BYTES = 16 * 1024
 
-/** A message to be sent: whole, or in parts, which saves copying them together. */
+/** An outgoing message: a single buffer, or several parts, which avoids concatenating them. */
 export type Outgoing = Uint8Array | readonly Uint8Array[]
 
-/** Tells parts from bytes, and from an object that is not encoded yet. */
+/** Distinguishes an array of parts from a single buffer or an unencoded object. */
 export function isInParts(message: unknown): message is readonly Uint8Array[] {
   return Array.isArray(message)
 }
 
-/** The message in one piece. */
+/** Returns the message as a single buffer. */
 export function whole(message: Outgoing): Uint8Array {
   return isInParts(message) ? Buffer.concat(message) : message
 }
@@ -24,13 +27,13 @@ export function whole(message: Outgoing): Uint8Array {
 export class MessageWriter {
   readonly #prefix = Buffer.alloc(PREFIX_BYTES)
 
-  /** Announces a message whose bytes the caller sends itself. */
+  /** Writes the prefix of a message whose bytes the caller sends itself. */
   begin(stream: Http2Stream, length: number): void {
     this.#prefix.writeUInt32BE(length, 1)
     stream.data(this.#prefix, NO_BYTES)
   }
 
-  /** @param message must not change afterwards */
+  /** @param message must not be modified afterward */
   write(stream: Http2Stream, message: Outgoing): void {
     if (!isInParts(message)) {
       this.#prefix.writeUInt32BE(message.length, 1)
@@ -53,19 +56,19 @@ export interface MessageTaker {
   tooLarge(length: number): void
 }
 
-/** Assembles messages from pieces of data. */
+/** Assembles messages from chunks of data. */
 export class MessageReader {
   readonly #maxBytes: number
   readonly #taker: MessageTaker
   readonly #prefix = Buffer.alloc(PREFIX_BYTES)
   #prefixBytes = 0
-  /** The incomplete message, its full length, and the number of its bytes that have arrived. */
+  /** The incomplete message, its full length, and the number of bytes received so far. */
   #message: Buffer | undefined
   #length = 0
   #bytes = 0
   #stopped = false
 
-  /** @param maxBytes the size of the largest message that is accepted */
+  /** @param maxBytes maximum size of a received message */
   constructor(maxBytes: number, taker: MessageTaker) {
     this.#maxBytes = maxBytes
     this.#taker = taker
@@ -76,18 +79,18 @@ export class MessageReader {
     return this.#prefixBytes > 0
   }
 
-  /** True if the prefix of that message is complete. */
+  /** True if the incomplete message's prefix has been fully received. */
   get hasBegun(): boolean {
     return this.#prefixBytes === PREFIX_BYTES
   }
 
-  /** Ignores everything from now on. */
+  /** Ignores all further input. */
   stop(): void {
     this.#stopped = true
     this.#message = undefined
   }
 
-  /** Reads `bytes` from `from` up to `to`, and copies them. */
+  /** Reads and copies `bytes` between `from` and `to`. */
   read(bytes: Buffer, from: number, to: number): void {
     for (let at = from; at < to && !this.#stopped;) {
       if (this.#message === undefined) {
@@ -112,14 +115,14 @@ export class MessageReader {
       this.#taker.tooLarge(length)
       return false
     }
-    // Each message has its own memory, so that keeping it does not keep the whole received piece.
+    // Each message gets its own memory, so that retaining it does not retain the whole received chunk.
     this.#message = Buffer.allocUnsafe(Math.min(length, FIRST_BYTES))
     this.#length = length
     this.#bytes = 0
     return true
   }
 
-  /** Enlarges the buffer of the message if it is full. */
+  /** Returns the message buffer, growing it if it is full. */
   #roomy(): Buffer {
     const message = this.#message!
     if (this.#bytes < message.length || message.length === this.#length) return message

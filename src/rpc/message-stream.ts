@@ -2,38 +2,36 @@ import { status } from './status.ts'
 import type { TraceContext } from '../wire/trace-context.ts'
 
 /**
- * One end of a bidirectional gRPC stream. No method throws, even if the stream is closed. No event occurs during a call of a
- * method.
+ * One end of a bidirectional gRPC stream. Methods never throw, even if the stream is closed, and never deliver events
+ * synchronously.
  */
 export interface MessageStream {
-  /** The number of bytes that were sent and are still in this process. */
+  /** The number of sent bytes that are still buffered in this process. */
   readonly unsentBytes: number
-  /** The names in the certificate of the other side; undefined if it has shown none. */
+  /** The names in the peer's certificate; undefined if it presented none. */
   readonly certified?: readonly string[] | undefined
-  /** @param message must not change afterwards */
+  /** @param message must not be modified afterward */
   send(message: Uint8Array): void
-  /** Hands what was sent to the network now, and not when the running code has finished. */
+  /** Writes sent messages to the network now, instead of after the current task. */
   flush?(): void
-  /** Ends this side's half of the stream, after all messages that were sent. */
+  /** Ends this side's half of the stream, after all queued messages. */
   end(): void
-  /** Closes the stream immediately, and drops all unsent messages. No event follows. */
+  /** Closes the stream immediately and drops all unsent messages. No further events are delivered. */
   abort(): void
-  /** Stops receiving, so that the other side has to wait. */
+  /** Stops receiving, which applies backpressure to the peer. */
   pause(): void
   resume(): void
 }
 
 /** Receives the events of a stream. */
 export interface MessageListener {
-  /** The other side has taken the call. It may take long until there is a message. Only clients are told. */
+  /** The server has accepted the call. The first message may come much later. Only called on clients. */
   begun?(): void
   /** A message has arrived. The listener may keep the bytes. */
   message(bytes: Uint8Array): void
-  /**
-   * A part of a message has arrived. On a slow link, this may be the only sign of life for a long time.
-   */
+  /** Part of a message has arrived. On a slow link, this may be the only sign of life for a long time. */
   arriving?(): void
-  /** `bytes` have left this process. `unsentBytes` has decreased by them. */
+  /** `bytes` have been written out, and `unsentBytes` has decreased by that amount. */
   left?(bytes: number): void
   /** The stream is closed. Called at most once, as the last event. `status` is undefined if it ended normally. */
   closed(status: StreamStatus | undefined): void
@@ -43,7 +41,7 @@ export interface MessageListener {
 export interface IncomingListener extends MessageListener {
   /** The client has ended its half of the stream. It may still read. */
   ended(): void
-  /** Much has left that waited for the client, on whichever of its streams. `congested` may have become false. */
+  /** The client's backlog, across all of its streams, has drained. `congested` may now be false. */
   relieved?(): void
 }
 
@@ -53,9 +51,9 @@ export interface StreamStatus {
   readonly details: string
   /** True if this process or machine lacked a resource, so that no connection was attempted. */
   readonly local?: boolean
-  /** True if the server has certainly not processed anything that was sent on the stream. */
+  /** True if the server definitely did not process anything sent on the stream. */
   readonly unprocessed?: boolean
-  /** True if the other side has reset the stream instead of sending a status. */
+  /** True if the peer reset the stream instead of sending a status. */
   readonly isReset?: boolean
 }
 
@@ -65,41 +63,44 @@ export const BROKEN_OFF: StreamStatus = Object.freeze({
   details: 'the connection was lost',
 })
 
-/** The sender of a request: its unverified credentials, and what else it has said about the call. */
+/** The sender of a request: its unverified credentials, and other call metadata. */
 export interface Caller {
-  /** The common name of the client's certificate, also if another node forwards the request. Undefined if it has shown none. */
+  /** The common name in the client's certificate, even for a forwarded request. Undefined if it presented none. */
   readonly peerName?: string | undefined
-  /** True if a node asks for itself, and not for a client. */
+  /** True if a node is calling on its own behalf, not a client's. */
   readonly isNode?: boolean
   /** True if a unary call comes from a program on this machine. */
   readonly isLocal?: boolean
-  /** The header of that name (RFC 9110, section 11.6.2), which nobody has checked. */
+  /** The unverified Authorization header (RFC 9110, section 11.6.2). */
   readonly authorization?: string | undefined
   /** The caller's span, from the headers of a unary call. */
   readonly trace?: TraceContext | undefined
-  /** Tells the connections apart between which a node shares its time. Undefined: all such callers count as one. */
+  /**
+   * Identifies the connection, so that the node can share its time fairly. All callers without one count as a single
+   * connection.
+   */
   readonly connection?: number | string | undefined
-  /** True if another node has forwarded the request. It must not be forwarded again. */
+  /** True if another node forwarded the request. It must not be forwarded again. */
   readonly forwarded?: boolean
-  /** In milliseconds since 1970. Default: none. */
+  /** In milliseconds since the epoch. Default: none. */
   readonly deadline?: number
-  /** True if the client wants to hear soon if there is no leader, as clients of etcd do. */
+  /** True if the client wants to fail fast when there is no leader, as etcd clients can request. */
   readonly needsLeader?: boolean
-  /** True if nobody waits for the response any more, so that a read can stop. Default: not known. */
+  /** True if the client is no longer waiting for the response, so a read can stop. Default: unknown. */
   readonly cancelled?: boolean
-  /** Calls `run` if the client cancels the call, disconnects, or reaches its deadline. */
+  /** Calls `listener` if the client cancels the call or disconnects, or its deadline passes. */
   whenCancelled?(run: () => void): void
 }
 
-/** The server's end of a stream. */
+/** The server side of a stream. */
 export interface IncomingStream extends MessageStream, Caller {
-  /** True if reads should be refused, because the client has many unread answers. */
+  /** True if reads should be rejected, because the client has too many unread responses. */
   readonly congested: boolean
-  /** True if nothing more may be sent, because the client does not read its answers. */
+  /** True if nothing more may be sent, because the client is not reading its responses. */
   readonly full: boolean
   /** Sets the listener. Must be called once, synchronously in the handler. */
   hear(listener: IncomingListener): void
-  /** Ends the stream with an error, after all messages that were sent. The only event that follows is `closed`. */
+  /** Ends the stream with an error, after all queued messages. The only event that follows is `closed`. */
   fail(status: StreamStatus): void
 }
 

@@ -3,7 +3,7 @@ import type { Clock, Timer } from '../clock.ts'
 import { grpcError } from './grpc-errors.ts'
 import type { CallStatus } from './trailers.ts'
 
-/** A connection is closed if nothing arrives on it for this long after its start, in milliseconds. */
+/** A new connection is closed if nothing arrives on it within this many milliseconds. */
 const PATIENCE_MS = 10_000
 
 /** Refused connections are logged at most this often, in milliseconds. */
@@ -11,23 +11,27 @@ const LOG_EVERY_MS = 60_000
 
 /** An accepted connection, of any protocol. */
 export interface AcceptedConnection {
-  /** The names in the certificate of the other side; undefined if it has shown none. */
+  /** The names in the peer's certificate; undefined if it presented none. */
   readonly certified?: readonly string[] | undefined
-  /** Closes the connection after its requests have been answered. */
+  /** Closes the connection once its requests have completed. */
   drain(): void
-  /** Closes the connection immediately. @param words the reason, for the other side */
+  /**
+   * Closes the connection immediately.
+   *
+   * @param reason sent to the peer
+   */
   destroy(words?: string): void
 }
 
-/** The limits for the connections of a port. */
+/** A port's connection limits. */
 export interface ConnectionRules {
-  /** The largest number of connections that are admitted. */
+  /** Maximum number of admitted connections. */
   readonly most: number
-  /** The largest number of others that are open for a moment: new connections, and those that are being refused. */
+  /** Maximum number of additional short-lived connections: new ones, and those being refused. */
   readonly spare: number
-  /** True if a connection is admitted whatever the limit. Default: none is. */
+  /** Returns true for a connection that is exempt from the limit. Default: none are. */
   readonly alwaysAdmitted?: (connection: AcceptedConnection) => boolean
-  /** The reason that refused clients get. */
+  /** The reason given to refused clients. */
   readonly refusal: string
 }
 
@@ -37,19 +41,20 @@ interface ConnectionParts {
 }
 
 /**
- * Limits the connections of a port. Each takes a file descriptor, and a process that has none left cannot open the next file
- * of its log. A connection on which nothing has arrived is closed after ten seconds, or earlier if its place is needed.
+ * Limits the number of connections on a port. Each one uses a file descriptor, and a process that runs out cannot
+ * open its next log file. A connection that sends nothing is closed after ten seconds, or earlier if its slot is
+ * needed.
  */
 export class OpenConnections {
   readonly #rules: ConnectionRules
   readonly #parts: ConnectionParts
   readonly #admitted = new Set<AcceptedConnection>()
-  /** The connections that are not admitted, or not yet, the oldest first. */
+  /** Connections that have not been admitted, oldest first. */
   readonly #pending = new Map<AcceptedConnection, { readonly timer: Timer; established: boolean }>()
-  /** The numbers of refused connections: in total, and since the last log line. */
+  /** The number of refused connections: in total, and since the last log line. */
   #refused = 0
   #unlogged = 0
-  /** Runs for a while after a log line about refused connections. */
+  /** Suppresses further log lines about refused connections while it runs. */
   #logTimer: Timer | undefined
 
   constructor(rules: ConnectionRules, parts: ConnectionParts) {
@@ -61,7 +66,7 @@ export class OpenConnections {
     return this.#admitted.size + this.#pending.size
   }
 
-  /** The number of refused connections since the start. */
+  /** The number of connections refused since startup. */
   get refused(): number {
     return this.#refused
   }
@@ -74,7 +79,7 @@ export class OpenConnections {
     if (this.#pending.size > Math.max(most - this.#admitted.size, 0) + spare) this.#makeRoom()
   }
 
-  /** The connection has sent something valid. */
+  /** Records that the connection has sent something valid. */
   established(connection: AcceptedConnection): void {
     const pending = this.#pending.get(connection)
     if (pending === undefined) return
@@ -82,13 +87,16 @@ export class OpenConnections {
     this.#tryToAdmit(connection)
   }
 
-  /** The connection is closed. */
+  /** Removes a closed connection. */
   closed(connection: AcceptedConnection): void {
     this.#release(connection)
     this.#admitted.delete(connection)
   }
 
-  /** The refusal of a call if there are too many connections; undefined otherwise. The connection is closed after it. */
+  /**
+   * Returns an error status for a call if there are too many connections, and then drains the connection. Otherwise
+   * undefined.
+   */
   refusalOf(connection: AcceptedConnection): CallStatus | undefined {
     if (this.#admitted.has(connection) || !this.#pending.has(connection) || this.#tryToAdmit(connection))
       return undefined
@@ -98,7 +106,7 @@ export class OpenConnections {
     return grpcError({ code: 'UNAVAILABLE', message, notExecuted: true, leader: undefined })
   }
 
-  /** The process has no file descriptor left for another connection. */
+  /** Called when the process has no file descriptor left for another connection. */
   exhausted(why: string): void {
     this.#logRefusal(why)
     this.#makeRoom()
@@ -110,18 +118,18 @@ export class OpenConnections {
     for (const connection of [...this.#admitted, ...this.#pending.keys()]) connection.destroy()
   }
 
-  /** Closes all connections after their requests have been answered. */
+  /** Closes all connections once their requests have completed. */
   drain(): void {
     for (const connection of [...this.#admitted, ...this.#pending.keys()]) connection.drain()
   }
 
-  /** Removes a pending connection. Returns whether it was one. */
+  /** Removes a pending connection. Returns false if it was not pending. */
   #release(connection: AcceptedConnection): boolean {
     this.#pending.get(connection)?.timer.cancel()
     return this.#pending.delete(connection)
   }
 
-  /** Admits a connection if the rules allow it by now. Returns whether they do. */
+  /** Admits a connection if the limits now allow it. Returns whether they do. */
   #tryToAdmit(connection: AcceptedConnection): boolean {
     const { alwaysAdmitted, most } = this.#rules
     const isEstablished = this.#pending.get(connection)?.established === true
@@ -148,7 +156,7 @@ export class OpenConnections {
     connection.destroy(this.#rules.refusal)
   }
 
-  /** Logs refused connections: the first immediately, the number of the following ones later. */
+  /** Logs the first refused connection immediately, and a count of subsequent ones later. */
   #logRefusal(why = this.#rules.refusal): void {
     this.#refused++
     this.#unlogged++

@@ -7,7 +7,9 @@ import type { Headers } from './http2/headers.ts'
 import { encodeHeaders, type Field } from './http2/hpack.ts'
 import type { Http2Stream, StreamListener } from './http2/stream.ts'
 
-/** A request that is not gRPC. Node's `IncomingMessage` is one, too, so handlers need not know the version of HTTP. */
+/**
+ * A non-gRPC request. Node's `IncomingMessage` also fits this type, so handlers are independent of the HTTP version.
+ */
 export type PlainRequest = Readable &
   Pick<IncomingMessage, 'method' | 'url' | 'headers'> &
   Partial<Pick<IncomingMessage, 'socket'>> & {
@@ -15,39 +17,39 @@ export type PlainRequest = Readable &
     readonly connectionNumber?: number
   }
 
-/** Node's server keeps the same socket for all requests of an HTTP/1.1 connection. */
+/** Node's server uses the same socket object for all requests on an HTTP/1.1 connection. */
 const socketNumbers = new WeakMap<object, number>()
 
-/** The `Caller.connection` of a request. */
+/** Returns the `Caller.connection` for a request. */
 export function connectionOf({ connectionNumber, socket }: PlainRequest): number | undefined {
   if (connectionNumber !== undefined || socket === undefined) return connectionNumber
   if (!socketNumbers.has(socket)) socketNumbers.set(socket, nextConnectionNumber())
   return socketNumbers.get(socket)
 }
 
-/** The response to such a request. Node's `ServerResponse` is one, too. */
+/** The response to a non-gRPC request. Node's `ServerResponse` also fits this type. */
 export interface PlainResponse extends Writable {
   readonly headersSent: boolean
-  /** Only with HTTP/1.1: true while Node frames what is written as chunks. */
+  /** HTTP/1.1 only: true while Node applies chunked encoding to writes. */
   chunkedEncoding?: boolean
-  /** Sets a header that is sent beside those of `writeHead`. */
+  /** Sets a header to send in addition to those passed to `writeHead`. */
   setHeader(name: string, value: string): unknown
   writeHead(status: number, headers: OutgoingHttpHeaders): unknown
 }
 
-/** Handles such requests. */
+/** Handles non-gRPC requests. */
 export type PlainHandler = (request: PlainRequest, response: PlainResponse) => void
 
-/** A client that sends nothing for this long in the middle of a request is gone, in milliseconds. */
+/** A request is aborted if its client sends nothing for this many milliseconds partway through. */
 const SILENCE_MS = 65_000
 
-/** Reads the body of a request as text. Resolves to undefined if it has more than `mostBytes`. */
+/** Reads a request body as text. Resolves to undefined if it exceeds `maxBytes`. */
 export async function bodyOf(request: PlainRequest, mostBytes: number): Promise<string | undefined> {
   const pieces: Buffer[] = []
   let size = 0
   const silence = setTimeout(() => request.destroy(), SILENCE_MS)
   try {
-    // If the request were destroyed, its client would not get the error.
+    // Do not destroy the request on an early return, or the client would not receive the error.
     for await (const piece of request.iterator({ destroyOnReturn: false })) {
       silence.refresh()
       size += (piece as Buffer).length
@@ -62,7 +64,7 @@ export async function bodyOf(request: PlainRequest, mostBytes: number): Promise<
 
 const NO_BYTES = new Uint8Array(0)
 
-/** A request that came by HTTP/2, and its response. */
+/** A non-gRPC request received over HTTP/2, and its response. */
 export class PlainExchange implements StreamListener {
   readonly request: Http2Request
   readonly response: Http2Response
@@ -72,19 +74,19 @@ export class PlainExchange implements StreamListener {
     this.#stream = stream
     this.request = new Http2Request(stream, headers, connection)
     this.response = new Http2Response(stream, headers.get(':method') === 'HEAD', backlog)
-    // Whoever is gone needs no answer. Without a listener, such an error would end the process.
+    // Ignore errors from a disconnected client. Without a listener, they would crash the process.
     for (const each of [this.request, this.response]) each.on('error', () => {})
     if (headers.get('expect')?.toLowerCase() === '100-continue') stream.headers(CONTINUE, false)
   }
 
-  // ---- events of the stream ----
+  // ---- stream events ----
 
-  /** Trailers of a request have no meaning here. */
+  /** Request trailers are ignored. */
   headers(): void {}
 
   data(bytes: Buffer, from: number, to: number): void {
     const { request, response } = this
-    // The rest of a body that nobody reads is dropped.
+    // Discard the rest of a body that is no longer being read.
     if (request.destroyed || response.writableEnded) return
     if (!request.push(Buffer.from(bytes.subarray(from, to)))) this.#stream.pause()
   }
@@ -134,10 +136,10 @@ class Http2Response extends Writable implements PlainResponse {
   readonly #isHead: boolean
   readonly #set: Field[] = []
   readonly #backlog: Backlog
-  /** Continues a write that waits for the client. */
+  /** Resumes a write that is waiting for the client. */
   #waiting: (() => void) | undefined
 
-  /** @param isHead whether only the headers are wanted */
+  /** @param isHead true for a HEAD request, which gets only the headers */
   constructor(stream: Http2Stream, isHead: boolean, backlog: Backlog) {
     super()
     this.#stream = stream
@@ -162,7 +164,7 @@ class Http2Response extends Writable implements PlainResponse {
   override _write(bytes: Buffer, _encoding: string, done: () => void): void {
     if (!this.headersSent) this.writeHead(200, {})
     if (this.#backlog.isFull) {
-      // The client sends many requests and does not read the answers.
+      // The client keeps sending requests without reading the responses.
       this.#stream.reset(ErrorCode.EnhanceYourCalm)
       this.destroy()
       return
@@ -185,7 +187,7 @@ class Http2Response extends Writable implements PlainResponse {
     done(error)
   }
 
-  /** Some of what was written has left this process. */
+  /** Called when some of the queued data has been sent. */
   left(): void {
     if (this.#stream.unsentBytes > 0) return
     const go = this.#waiting

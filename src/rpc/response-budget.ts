@@ -1,31 +1,31 @@
 import type { Clock, Timer } from '../clock.ts'
 import { AMPLE_BYTES, type NodeBacklog } from './backlog.ts'
 
-/** A response up to this size needs no admission to the budget, and is sent in one piece. */
+/** A response up to this size needs no admission to the budget, and is sent in one write. */
 export const SMALL_BYTES = 128 * 1024
 
-/** The memory that a large response needs to be produced at all: a page that is being read, and one that is being sent. */
+/** The minimum memory needed to produce a large response: one page being read and one being sent. */
 export const WORKING_BYTES = 1024 * 1024
 
-/** A node with little memory can spare this multiple of its budget for one response, beside a full index. */
+/** The multiple of its budget that a low-memory node can spare for one response, on top of a full index. */
 const MAX_OVERDRAFT = 3
 
 /** More would not be faster, and would let one client take the whole budget. */
 const MAX_PER_CONNECTION = 4
 
-/** Once this many responses wait, a connection may only have a few more waiting. */
+/** Once this many responses are waiting in total, each connection may queue only a few. */
 const MAX_WAITING = 4096
 const MODEST_WAITING = 16
 
-/** A client that takes this long to read a slice of its response has stalled, in milliseconds. */
+/** A client has stalled if it takes this many milliseconds to read one slice of its response. */
 export const STALL_MS = 10_000
 
 /** A response that uses the budget. */
 export interface BudgetUser {
   readonly connection: unknown
-  /** It waits while its connection has this many responses admitted. Default: four. */
+  /** The response waits while its connection already has this many admitted. Default: 4. */
   readonly maxPerConnection?: number
-  /** Its client has stalled while others wait. It must end, and call `release`. */
+  /** Called if its client has stalled while others are waiting. The response must end and call `release`. */
   evict(): void
 }
 
@@ -35,20 +35,20 @@ interface Account {
 }
 
 /**
- * The memory for a node's large responses. Half of it admits responses, which can then be produced page by page whatever their
- * size. The other half is for what they keep beyond that. One response at a time may exceed it, so that responses that
- * need all of their data at once cannot deadlock.
+ * The memory budget for a node's large responses. Half of it is for admitting responses, which can then be produced
+ * page by page regardless of size. The other half is for any further data that they hold. One response at a time may
+ * exceed the budget, so that responses that need all of their data in memory cannot deadlock.
  */
 export class ResponseBudget {
-  /** The most that a response can keep without endangering the node, in bytes. Infinity if memory is not tight. */
+  /** The most that one response can hold without endangering the node, in bytes. Infinity if memory is plentiful. */
   readonly maxResponseBytes: number
   readonly #clock: Clock
   readonly #backlog: NodeBacklog
   readonly #maxActive: number
   readonly #maxKept: number
-  /** By connection, in the order of their turns. */
+  /** By connection, in round-robin order. */
   readonly #accounts = new Map<unknown, Account>()
-  /** The admitted responses, and the bytes that each keeps. */
+  /** The admitted responses, and the bytes that each has reserved. */
   readonly #active = new Map<BudgetUser, number>()
   readonly #growing = new Map<BudgetUser, { readonly bytes: number; readonly resume: () => void }>()
   readonly #stalled = new Set<BudgetUser>()
@@ -56,7 +56,7 @@ export class ResponseBudget {
   #kept = 0
   #waiting = 0
 
-  /** @param backlog has the size of the budget, and the unsent responses of all APIs, which count against it */
+  /** @param backlog supplies the budget's size, and the unsent responses of all APIs, which count against it */
   constructor(clock: Clock, backlog: NodeBacklog) {
     this.#clock = clock
     this.#backlog = backlog
@@ -65,7 +65,7 @@ export class ResponseBudget {
     this.#maxActive = Math.max(1, Math.floor(this.#maxKept / WORKING_BYTES))
   }
 
-  /** Admits a response if it need not wait. */
+  /** Admits a response if it does not have to wait. */
   tryAdmit(user: BudgetUser): boolean {
     if (this.#active.has(user)) return true
     const active = this.#accounts.get(user.connection)?.active ?? 0
@@ -76,7 +76,7 @@ export class ResponseBudget {
     return true
   }
 
-  /** Queues a response that `tryAdmit` has refused. Returns false if too many wait. */
+  /** Queues a response that `tryAdmit` has refused. Returns false if too many are waiting. */
   enqueue(user: BudgetUser, admitted: () => void): boolean {
     const own = this.#accounts.get(user.connection)?.waiting.size ?? 0
     if (this.#waiting >= MAX_WAITING && own >= MODEST_WAITING) return false
@@ -95,14 +95,16 @@ export class ResponseBudget {
     return true
   }
 
-  /** Reserves memory that an admitted response cannot do without. Calls `resume` when it has it, possibly before returning. */
+  /**
+   * Reserves memory that an admitted response requires. Calls `resume` once it is available, possibly synchronously.
+   */
   grow(user: BudgetUser, bytes: number, resume: () => void): void {
     if (this.#tryGrow(user, bytes)) return resume()
     this.#growing.set(user, { bytes, resume })
     this.#evictStalled()
   }
 
-  /** The response waits for its client until the timer is canceled. */
+  /** Marks the response as waiting for its client, until the returned timer is canceled. */
   awaitClient(user: BudgetUser): Timer {
     const timer = this.#clock.after(STALL_MS, () => {
       if (this.#active.has(user)) this.#stalled.add(user)
@@ -116,7 +118,7 @@ export class ResponseBudget {
     }
   }
 
-  /** Frees all that a response has, or takes it out of the queue. */
+  /** Releases everything that a response holds, or removes it from the queue. */
   release(user: BudgetUser): void {
     const account = this.#accounts.get(user.connection)
     if (account === undefined) return
@@ -131,7 +133,7 @@ export class ResponseBudget {
       this.#kept -= kept
     }
     this.#accounts.delete(user.connection)
-    // The connection goes behind the others.
+    // Move the connection to the back of the queue.
     if (account.active + account.waiting.size > 0) this.#accounts.set(user.connection, account)
     if (kept !== undefined) this.#resumeWaiting()
   }

@@ -31,38 +31,42 @@ import type { Turns } from './turns.ts'
 import { AcceptedCall, type UnaryContext, type UnaryHandler } from './unary-call.ts'
 
 export interface ServerOptions {
-  /** The size of the largest message of a unary call that is accepted, in bytes. */
+  /** Maximum size of a unary request message, in bytes. */
   readonly maxRequestBytes: number
-  /** The same for streams. */
+  /** Maximum size of a stream message, in bytes. */
   readonly maxMessageBytes: number
-  /** A client may send this many bytes before the server has read them. HTTP/2's own 64 KiB would be slow on long links. */
+  /**
+   * Flow-control window: how many unread bytes a client may send. HTTP/2's default of 64 KiB is slow on high-latency
+   * links.
+   */
   readonly windowBytes: number
   readonly connections: OpenConnections
-  /** The total size of the unread answers, if several servers of a node share it. */
+  /** Tracks unread responses, if several of a node's servers share one total. */
   readonly backlog?: NodeBacklog
-  /** Returns the refusal of a call; undefined if the call is allowed. Default: all are. */
+  /** Returns an error status to reject a call, or undefined to allow it. Default: all calls are allowed. */
   readonly refusalOf?: (headers: Headers, connection: AcceptedConnection) => CallStatus | undefined
-  /** True if the calls come from other nodes, which forward them for their clients. Default: false. */
+  /** True if calls come from other nodes, which forward them on behalf of their clients. Default: false. */
   readonly forwarded?: boolean
   readonly keepalive?: KeepaliveOptions
   /** Default: no TLS. */
   readonly tls?: TlsAcceptor | undefined
   /**
-   * Handles everything that is not gRPC: is given the connections with HTTP/1.1, and each `PlainRequest` that comes by HTTP/2.
-   * Default: there is only gRPC.
+   * Handles all non-gRPC traffic: it receives HTTP/1.1 connections, and each `PlainRequest` that arrives over HTTP/2.
+   * Default: gRPC only.
    */
   readonly pages?: HttpServer
-  /** Shares the time between the connections. Default: everything is processed as it arrives. */
+  /** Shares time fairly between connections. Default: everything is processed as it arrives. */
   readonly turns?: Turns
-  /** The limits of one connection. Default: `CONNECTION_LIMITS`, or `PEER_LIMITS` for other nodes. */
+  /** Per-connection limits. Default: `CONNECTION_LIMITS`, or `PEER_LIMITS` for other nodes. */
   readonly limits?: ConnectionLimits
 }
 
-/** Handles a stream with all features of gRPC, such as metadata. */
+/** Handles a stream with access to all gRPC features, such as metadata. */
 type AcceptedHandler = (stream: AcceptedStream) => void
 
 /**
- * A gRPC server on one port, for unary calls and streams. What does not begin like HTTP/2 is treated as HTTP/1.1.
+ * A gRPC server on one port, for unary calls and streams. A connection that does not start like HTTP/2 is treated as
+ * HTTP/1.1.
  */
 export class Server {
   readonly #options: ServerOptions
@@ -76,7 +80,7 @@ export class Server {
     this.#backlog = options.backlog ?? new NodeBacklog()
   }
 
-  /** Adds a service that was written for the server of grpc-js. */
+  /** Adds a service written for the grpc-js server. */
   addService(definition: ServiceDefinition, implementation: UntypedServiceImplementation): void {
     for (const [path, handler] of handlersOf(definition, implementation)) this.#streams.set(path, handler)
   }
@@ -91,17 +95,19 @@ export class Server {
     for (const [path, handler] of handlers) this.#streams.set(path, handler)
   }
 
-  /** Begins to listen. Resolves to the port. Rejects with the system's error, and may then be called again. */
+  /**
+   * Starts listening, and resolves to the port. Rejects with the system error, after which it may be called again.
+   */
   listen(host: string, port: number): Promise<number> {
     return new Promise((resolve, reject) => {
       const failed = (error: Error): void => {
-        // Otherwise it would run once more after the next attempt.
+        // Otherwise this listener would fire again on the next attempt.
         this.#net.off('listening', listening)
         reject(error)
       }
       const listening = (): void => {
         this.#net.off('error', failed)
-        // The process has no file descriptor left. Without a listener, the error would end the process.
+        // The process has run out of file descriptors. Without a listener, the error would crash it.
         this.#net.on('error', (error) => this.#options.connections.exhausted(error.message))
         this.#net.on('drop', () => this.#options.connections.exhausted('too many open connections'))
         resolve((this.#net.address() as AddressInfo).port)
@@ -110,7 +116,10 @@ export class Server {
     })
   }
 
-  /** Stops accepting connections, answers the open requests, and closes. Connections that remain after `graceMs` are cut. */
+  /**
+   * Stops accepting connections, finishes open requests, and closes. Connections still open after `graceMs` are
+   * destroyed.
+   */
   close(graceMs: number): Promise<void> {
     const { connections } = this.#options
     return new Promise((resolve) => {
@@ -143,7 +152,7 @@ export class Server {
     else tls.accept(socket, (arrival) => this.#recogniseProtocol(arrival, unrecognised))
   }
 
-  /** Tells HTTP/2 from HTTP/1.1 by the first bytes. */
+  /** Distinguishes HTTP/2 from HTTP/1.1 by the first bytes. */
   #recogniseProtocol(arrival: Arrival, unrecognised: AcceptedConnection): void {
     const { connections, pages } = this.#options
     const { socket, refusal } = arrival
@@ -152,7 +161,7 @@ export class Server {
       first = Buffer.concat([first, piece])
       const length = Math.min(first.length, PREFACE.length)
       const isHttp2 = PREFACE.compare(first, 0, length, 0, length) === 0
-      // "PUT" and "POST" begin with the same letter.
+      // "PUT" and "POST" start with the same letter as the preface.
       if (isHttp2 && length < 3) return
       socket.off('data', listen)
       if (isHttp2) {
@@ -162,7 +171,7 @@ export class Server {
       else if (refusal !== undefined) socket.end(`${FORBIDDEN}${refusal}\n`)
       else {
         connections.established(unrecognised)
-        // Those with a request under way are left to answer it.
+        // Connections with a request in progress are left to finish it.
         unrecognised.drain = () => pages.closeIdleConnections()
         socket.pause()
         socket.unshift(first)
@@ -176,10 +185,10 @@ export class Server {
   }
 }
 
-/** The answer to a client with HTTP/1.1 that may not ask anything, up to the reason. */
+/** The start of the response to a rejected HTTP/1.1 client. The reason is appended as the body. */
 const FORBIDDEN = 'HTTP/1.1 403 Forbidden\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n'
 
-/** The content types of gRPC, but not those of gRPC-Web, which begin in the same way. */
+/** Matches gRPC content types, but not gRPC-Web's, which have the same prefix. */
 const GRPC_CONTENT = /^application\/grpc(?:[+;]|$)/
 
 function isCall(headers: Headers): boolean {
@@ -187,8 +196,8 @@ function isCall(headers: Headers): boolean {
 }
 
 /**
- * Answers at once, but ends the stream only after the request. An earlier end resets the stream, so what the client sees would
- * depend on whether its body came in one packet with its headers.
+ * Responds immediately, but ends the stream only after the request has ended. Ending it earlier resets the stream, so
+ * what the client sees would depend on whether its body arrived in the same packet as its headers.
  */
 function answerInWords(stream: Http2Stream, request: Headers, code: number, words: string): StreamListener {
   const headers = encodeHeaders([
@@ -202,7 +211,7 @@ function answerInWords(stream: Http2Stream, request: Headers, code: number, word
 
 const NO_BYTES = new Uint8Array(0)
 
-/** An HTTP/2 connection of a client. */
+/** A client's HTTP/2 connection. */
 class ClientConnection implements AcceptedConnection {
   readonly #number = nextConnectionNumber()
   readonly #arrival: Arrival
@@ -241,7 +250,7 @@ class ClientConnection implements AcceptedConnection {
   }
 
   begin(first: Buffer): void {
-    // Through the socket's listener, so that it waits for its turn like the rest.
+    // Go through the socket's listener, so that this data waits for its turn like the rest.
     this.#arrival.socket.emit('data', first)
   }
 
@@ -265,7 +274,7 @@ class ClientConnection implements AcceptedConnection {
     this.#connection.sendPing(heard)
   }
 
-  // ---- events of the connection ----
+  // ---- connection events ----
 
   ready(): void {
     const { connections, keepalive } = this.#options
@@ -283,7 +292,7 @@ class ClientConnection implements AcceptedConnection {
   }
 
   requested(stream: Http2Stream, headers: Headers): StreamListener | undefined {
-    // Clients repeat the same headers many times. They are interpreted once.
+    // Clients send the same headers many times, so interpret them only once.
     const known = headers.memo as UnaryContext | undefined
     if (known === undefined) {
       if (!isCall(headers)) return this.#acceptPlain(stream, headers)
@@ -314,7 +323,7 @@ class ClientConnection implements AcceptedConnection {
     return this.#acceptStream(stream, path, headers, timeoutMs)
   }
 
-  /** Accepts a request that is not gRPC. */
+  /** Accepts a non-gRPC request. */
   #acceptPlain(stream: Http2Stream, headers: Headers): StreamListener | undefined {
     const { pages } = this.#options
     const { refusal } = this.#arrival
@@ -363,7 +372,7 @@ class ClientConnection implements AcceptedConnection {
     }
   }
 
-  /** The name of the client that asks, also if another node forwards its call. Only a node with a certificate is believed. */
+  /** The calling client's name, even for a forwarded call. Only a node with a certificate is trusted to supply it. */
   #callerOf(headers: Headers): string | undefined {
     const { certificate } = this.#arrival
     if (certificate === undefined) return undefined
@@ -381,7 +390,7 @@ class ClientConnection implements AcceptedConnection {
       return this.#refuse(stream, { code: status.UNIMPLEMENTED, details: `Unknown method ${path}` })
     }
     const { remoteAddress, remotePort } = this.#arrival.socket
-    // A node forwards the streams of many clients. One that does not read must not count against the others.
+    // A node forwards streams for many clients. One that stops reading must not count against the others.
     const backlog = this.#options.forwarded === true ? new Backlog(this.#nodeBacklog) : this.#backlog
     stream.backlog = backlog
     const accepted = new AcceptedStream(stream, {
@@ -400,7 +409,7 @@ class ClientConnection implements AcceptedConnection {
     return accepted
   }
 
-  /** Answers with an error. If the client does not read its answers, only resets the stream. */
+  /** Responds with an error, or just resets the stream if the client is not reading its responses. */
   #refuse(stream: Http2Stream, why: CallStatus): undefined {
     if (this.#backlog.isFull) stream.reset(ErrorCode.EnhanceYourCalm)
     else stream.headers(onlyTrailers(why), true)

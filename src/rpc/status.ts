@@ -1,4 +1,6 @@
-/** The status codes of gRPC (https://grpc.io/docs/guides/status-codes/). Defined here, so that clients need no grpc-js. */
+/**
+ * gRPC status codes (https://grpc.io/docs/guides/status-codes/). Defined here so that clients do not need grpc-js.
+ */
 export const status = Object.freeze({
   OK: 0,
   CANCELLED: 1,

@@ -10,7 +10,7 @@ const UNITS: Readonly<Record<string, number>> = Object.freeze({
   n: 0.000_001,
 })
 
-/** A `grpc-timeout` has eight digits at most. */
+/** A `grpc-timeout` has at most eight digits. */
 const LARGEST_COUNT = 99_999_999
 
 /** Decodes a `grpc-timeout` to milliseconds. Returns undefined if it is malformed. */
@@ -28,7 +28,7 @@ export function timeoutOf(milliseconds: number): string {
   return `${LARGEST_COUNT}H`
 }
 
-/** Starts a timer for a deadline. It may have passed, or be too far away for a timer. */
+/** Starts a timer for a deadline, which may already have passed or be beyond the range of `setTimeout`. */
 export function startTimer(milliseconds: number, run: () => void): NodeJS.Timeout {
   return setTimeout(run, timerDelay(milliseconds))
 }

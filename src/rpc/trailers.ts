@@ -9,7 +9,7 @@ export interface CallStatus extends StreamStatus {
   readonly metadata?: Metadata
 }
 
-/** The largest encoded message of a status, in bytes. */
+/** Maximum size of an encoded status message, in bytes. */
 const MAX_MESSAGE_BYTES = 2700
 
 const HEAD: readonly Field[] = [
@@ -18,24 +18,24 @@ const HEAD: readonly Field[] = [
   ['grpc-accept-encoding', ACCEPTED_ENCODINGS],
 ]
 
-/** The headers of every answer. The status is in the trailers. */
+/** The default response headers. The status is sent in the trailers. */
 export const ANSWER_HEADERS: Buffer = encodeHeaders(HEAD)
 
 /** The trailers of a successful call. */
 export const OK_TRAILERS: Buffer = encodeHeaders([['grpc-status', '0']])
 
-/** The headers of an answer with metadata. */
+/** Encodes response headers with metadata. */
 export function answerHeaders(metadata: Metadata): Buffer {
   return encodeHeaders([...HEAD, ...fieldsOf(metadata)])
 }
 
-/** The trailers of a call. */
+/** Encodes a call's trailers. */
 export function trailers({ code, details, metadata }: CallStatus): Buffer {
   if (code === status.OK && metadata === undefined) return OK_TRAILERS
   return encodeHeaders(statusFields(code, details, metadata))
 }
 
-/** The headers and trailers of a call that has only a status ("Trailers-Only"). */
+/** Encodes the combined headers and trailers of a response that has only a status ("Trailers-Only"). */
 export function onlyTrailers({ code, details, metadata }: CallStatus): Buffer {
   return encodeHeaders([...HEAD, ...statusFields(code, details, metadata)])
 }
@@ -45,12 +45,14 @@ function statusFields(code: number, details: string, metadata: Metadata | undefi
   return [['grpc-status', String(code)], ...message, ...(metadata === undefined ? [] : fieldsOf(metadata))]
 }
 
-/** Encodes the message of a status. A long one is shortened, because some clients refuse headers of 8 KiB and more. */
+/**
+ * Percent-encodes a status message. Long ones are truncated, because some clients reject headers of 8 KiB or more.
+ */
 function encodeMessage(details: string): string {
-  // `encodeURI` throws on half a character, which a shortened text may end with.
+  // `encodeURI` throws on a lone surrogate, which truncated text may end with.
   const whole = encodeURI(details.toWellFormed())
   if (whole.length <= MAX_MESSAGE_BYTES) return whole
-  // A character has up to nine bytes in this encoding.
+  // A character takes up to nine bytes in this encoding.
   return encodeURI(`${details.slice(0, MAX_MESSAGE_BYTES / 9 - 1)}…`.toWellFormed())
 }
 

@@ -2,21 +2,25 @@ import type { Duplex } from 'node:stream'
 import type { Clock } from '../clock.ts'
 import { FairQueue } from '../fair-queue.ts'
 
-/** Clients get this long before timers, the disk and other nodes have their turn, in milliseconds. */
+/** How long client work may run before timers, the disk and other nodes get a turn, in milliseconds. */
 const TURN_MS = 4
 
-/** A shorter time between two pieces of work counts, too: it goes to the promises and socket writes that the first has caused. */
+/**
+ * Shorter gaps between two tasks count as time spent: they go to the promises and socket writes caused by the first
+ * task.
+ */
 const GAP_MS = 1
 
-/** Received bytes are processed in pieces of this size: about a hundred small requests. */
+/** Received bytes are processed in chunks of this size: about a hundred small requests. */
 const PIECE_BYTES = 16 * 1024
 
-/** A socket is paused while this many of its bytes wait. */
+/** A socket is paused while this many of its bytes are queued. */
 const MAX_WAITING_BYTES = 64 * 1024
 
 /**
- * Shares the time that a node spends on what its clients send. Work is done right away while there is time left in this turn of
- * the event loop. The rest waits for later turns, in which the connections that have cost least go first.
+ * Shares the time that a node spends on client input fairly between connections. Work runs immediately while there is
+ * time left in this event loop turn. The rest waits for later turns, in which the connections that have used the
+ * least time go first.
  */
 export class Turns {
   readonly #clock: Clock
@@ -29,21 +33,26 @@ export class Turns {
     this.#clock = clock
   }
 
-  /** @param isUrgent false for the first work of a connection, so that a flood of new ones does not pass the established ones */
+  /**
+   * @param isUrgent false for a connection's first work, so that a flood of new connections cannot overtake
+   *   established ones
+   */
   run(connection: unknown, work: () => void, isUrgent = true): void {
     if (this.#spentMs >= TURN_MS) return this.#waiting.push(connection, work, isUrgent)
     this.#time(work)
     if (this.#spentMs >= TURN_MS) this.#clock.soon(this.#next)
   }
 
-  /** Like `run`, and resolves to what `work` returns, or rejects with what it throws. */
+  /** Like `run`, but resolves to the result of `work`, or rejects with its error. */
   result<Result>(connection: unknown, work: () => Result): Promise<Result> {
     return new Promise((resolve) => {
       this.run(connection, () => resolve(new Promise((done) => done(work()))))
     })
   }
 
-  /** Returns the listener for a socket's data, which passes it to `receive` in order and in its turns. */
+  /**
+   * Returns a data listener for a socket, which passes the data to `receive` in order, during that socket's turns.
+   */
   reader(socket: Duplex, receive: (bytes: Buffer) => void): (bytes: Buffer) => void {
     let waitingBytes = 0
     let reads = 0

@@ -13,7 +13,7 @@ import type { TraceContext } from '../wire/trace-context.ts'
 
 type Bytes = Uint8Array
 
-/** A unary call of a client. Only the first answer or failure counts. */
+/** A client's unary call. Only the first response or failure takes effect. */
 export interface UnaryCall extends Caller {
   /** `/service/method`. */
   readonly path: string
@@ -21,36 +21,39 @@ export interface UnaryCall extends Caller {
   readonly forwarded: boolean
   /** Infinity if it has none. */
   readonly deadline: number
-  /** True if a read should be refused: the client has gone, or has many unread answers. */
+  /** True if a read should be rejected: the client has disconnected, or has too many unread responses. */
   readonly congested: boolean
   /** @param trailers additional trailers, encoded with the status; default: none */
   answer(response: Outgoing, trailers?: Buffer): void
-  /** Begins a response of `length` bytes that is written as the client reads it. The call can still fail or be canceled. */
+  /**
+   * Starts a response of `length` bytes, to be written as the client reads it. The call can still fail or be
+   * canceled.
+   */
   answerInSlices?(length: number): ResponseBody
   fail(why: CallStatus): void
   whenCancelled(run: () => void): void
 }
 
-/** The message of a response that has begun. */
+/** The body of a response that has been started. */
 export interface ResponseBody {
-  /** Returns a promise if the next write has to wait. It never settles if the call ends first. */
+  /** Returns a promise if the next write must wait. It never settles if the call ends first. */
   write(bytes: Bytes): Promise<void> | undefined
   end(): void
 }
 
-/** A write to a `ResponseBody` waits while more than this is unsent, in bytes. */
+/** Writes to a `ResponseBody` wait while more than this many bytes are unsent. */
 const ENOUGH_BYTES = 256 * 1024
 
 /** Handles the calls of one method. */
 export type UnaryHandler = (call: UnaryCall) => void
 
-/** The properties that equal calls on one connection share. */
+/** Properties shared by calls with identical headers on one connection. */
 export interface UnaryContext {
   readonly path: string
   readonly handler: UnaryHandler
-  /** Its `grpc-encoding`. */
+  /** The call's `grpc-encoding`. */
   readonly encoding: string
-  /** The time-out of the call, in milliseconds; undefined if it has none. */
+  /** The call's timeout, in milliseconds; undefined if it has none. */
   readonly timeoutMs: number | undefined
   readonly forwarded: boolean
   readonly connection: number
@@ -60,15 +63,15 @@ export interface UnaryContext {
   readonly isLocal: boolean
   readonly needsLeader: boolean
   readonly trace: TraceContext | undefined
-  /** The size of the largest message that is accepted, in bytes. */
+  /** Maximum size of the request message, in bytes. */
   readonly maxBytes: number
   readonly writer: MessageWriter
   readonly backlog: Backlog
-  /** Closes the connection, because its client does not read the answers. */
+  /** Closes the connection, because the client is not reading its responses. */
   drop(): void
 }
 
-/** A unary call on its stream. */
+/** A unary call on an HTTP/2 stream. */
 export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
   readonly deadline: number
   request: Bytes = NO_BYTES
@@ -166,7 +169,7 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
   fail(why: CallStatus): void {
     if (!this.#finish()) return
     if (!this.#hasBegun) this.#stream.headers(onlyTrailers(why), true)
-    // Trailers would wait behind the data that the client does not read.
+    // Reset the stream, because trailers would queue behind the data that the client is not reading.
     else if (why.code === status.RESOURCE_EXHAUSTED) this.#stream.reset(ErrorCode.EnhanceYourCalm)
     else if (why.code === status.DEADLINE_EXCEEDED) this.#stream.reset(ErrorCode.Cancel)
     else this.#stream.headers(trailers(why), true)
@@ -176,7 +179,7 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
     this.#cancelled = run
   }
 
-  // ---- events of the stream ----
+  // ---- stream events ----
 
   headers(): void {}
 
@@ -252,8 +255,8 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
   }
 
   /**
-   * Ends the call. Returns true if it can be answered. A client with too many unread answers is disconnected. Another node
-   * is not, because it forwards the calls of many clients; it only loses this call.
+   * Ends the call. Returns true if a response can be sent. A client with too many unread responses is disconnected. A
+   * node is not, because it forwards calls for many clients; it only loses this call.
    */
   #finish(): boolean {
     if (this.#isOver) return false
@@ -269,7 +272,7 @@ export class AcceptedCall implements UnaryCall, StreamListener, MessageTaker {
     this.#cancelled = undefined
     this.#reader.stop()
     if (this.#timer !== undefined) clearTimeout(this.#timer)
-    // The rest of the request is read and dropped.
+    // The rest of the request is read and discarded.
     this.#stream.hear(undefined)
   }
 }

@@ -21,45 +21,53 @@ import { Sending } from './sending.ts'
 import { Http2Stream, type StreamListener, type StreamOwner } from './stream.ts'
 
 export interface ConnectionOptions {
-  /** The window of each stream, in bytes. The connection may have as much under way at a time. Default: 64 KiB. */
+  /**
+   * Each stream's flow-control window, in bytes. The connection may have the same amount in flight. Default: 64 KiB.
+   */
   readonly windowBytes?: number | undefined
   /** Default: `CONNECTION_LIMITS`. */
   readonly limits?: ConnectionLimits
-  /** Counts the bytes that wait to be sent. */
+  /** Tracks the bytes waiting to be sent. */
   readonly backlog?: { add(bytes: number): void }
-  /** Wraps the listener for the socket's data, to decide when that is processed. Default: right away. */
+  /** Wraps the socket's data listener, to control when data is processed. Default: immediately. */
   readonly reader?:
     ((socket: Duplex, receive: (bytes: Buffer) => void) => (bytes: Buffer) => void) | undefined
-  /** The clock for the limits. Default: the system's. */
+  /** The clock used for limits. Default: the system clock. */
   readonly clock?: Pick<Clock, 'now'>
 }
 
 /** Receives the events of a connection. */
 export interface ConnectionListener {
-  /** The first SETTINGS frame has arrived, so the other side speaks HTTP/2. */
+  /** The first SETTINGS frame has arrived, so the peer speaks HTTP/2. */
   ready?(): void
-  /** A request has begun. If its headers are cut, it must be refused. Returns the listener for its stream. Called only on servers. */
+  /**
+   * A request has started. It must be rejected if its headers are truncated. Returns the listener for its stream.
+   * Called only on servers.
+   */
   requested?(stream: Http2Stream, headers: Headers): StreamListener | undefined
-  /** Bytes have arrived. They have not been processed yet. */
+  /** Bytes have arrived, and are about to be processed. */
   heard?(): void
   /** The last open stream has ended. */
   idle?(): void
-  /** The connection and its socket are closed. The connection's property `why` may have the reason. */
+  /** The connection and its socket are closed. `Connection.closeReason` may say why. */
   closed(): void
 }
 
 /**
- * `greeting`: the other side has not sent its settings. `open`: streams may begin. `draining`: open streams are finished, and
- * no new ones begin. `closed`: nothing is sent or received any more.
+ * `greeting`: the peer has not sent its settings yet. `open`: streams can be opened. `draining`: open streams run to
+ * completion, but no new ones are accepted. `closed`: nothing more is sent or received.
  */
 type Stage = 'greeting' | 'open' | 'draining' | 'closed'
 
 const NO_BYTES = new Uint8Array(0)
 
-/** The number of reset streams that a connection remembers. */
+/** Maximum number of reset streams that a connection remembers. */
 const MOST_RESET = 1000
 
-/** The other side has this long to read the reason, in milliseconds. At most this many of its bytes are read meanwhile. */
+/**
+ * How long the peer gets to read the close reason, in milliseconds, and how many of its bytes are discarded
+ * meanwhile.
+ */
 const LINGER_MS = 1000
 const MOST_IGNORED_BYTES = 1024 * 1024
 
@@ -74,25 +82,24 @@ export class Connection implements StreamOwner, FrameHandler {
   readonly #flood: FloodLimit
   readonly #reader: FrameReader
   readonly #streams = new ChurnMap<number, Http2Stream>()
-  /** The newest streams that this side has reset. Frames for them may still arrive. */
+  /** The streams most recently reset by this side. Frames for them may still arrive. */
   readonly #reset = new Set<number>()
   #socket: Duplex | undefined
   #stage: Stage = 'greeting'
-  /** The reason for the end of the connection. */
   #why: string | undefined
-  /** The number of bytes of the client's preface that have not arrived yet. */
+  /** The number of client preface bytes still expected. */
   #preface: number
-  /** The newest stream that the other side has opened. */
+  /** The ID of the last stream opened by the peer. */
   #lastTheirs = 0
-  /** The newest stream that this side has opened. */
+  /** The ID of the last stream opened by this side. */
   #lastOurs = -1
-  /** The initial window of the other side's streams, in bytes. */
+  /** The peer's initial window for each stream, in bytes. */
   #streamWindow = DEFAULT_WINDOW
-  /** The number of data bytes that may still arrive. */
+  /** The number of data bytes that the peer may still send. */
   #receivable: number
-  /** The number of bytes that have arrived since the last WINDOW_UPDATE. */
+  /** The number of bytes received since the last WINDOW_UPDATE. */
   #arrived = 0
-  /** The memory that paused streams take for data that has arrived, in bytes. */
+  /** Memory used by paused streams to buffer received data, in bytes. */
   #held = 0
   #ignored = 0
   readonly #pongs: (() => void)[] = []
@@ -113,19 +120,19 @@ export class Connection implements StreamOwner, FrameHandler {
     this.#writeSettings()
   }
 
-  /** Creates the server's side of a connection. */
+  /** Creates the server side of a connection. */
   static accept(socket: Duplex, listener: ConnectionListener, options: ConnectionOptions): Connection {
     const connection = new Connection(true, listener, options)
     connection.attach(socket, options.reader)
     return connection
   }
 
-  /** Creates the client's side. Streams may begin at once. Everything waits until a socket is attached. */
+  /** Creates the client side. Streams can be opened immediately; output is queued until a socket is attached. */
   static dial(listener: ConnectionListener, options: ConnectionOptions): Connection {
     return new Connection(false, listener, options)
   }
 
-  /** Sets the socket, which must be connected. The connection closes it in the end. */
+  /** Attaches a connected socket. The connection takes responsibility for closing it. */
   attach(socket: Duplex, reader?: ConnectionOptions['reader']): void {
     this.#socket = socket
     const receive = (piece: Buffer): void => this.receive(piece)
@@ -135,12 +142,12 @@ export class Connection implements StreamOwner, FrameHandler {
     this.sending.attach(socket)
   }
 
-  /** True if new streams may begin. */
+  /** True if new streams can be opened. */
   get isOpen(): boolean {
     return this.#stage === 'greeting' || this.#stage === 'open'
   }
 
-  /** The reason for the end of the connection, if it is known. */
+  /** Why the connection closed, if known. */
   get why(): string | undefined {
     return this.#why
   }
@@ -149,25 +156,34 @@ export class Connection implements StreamOwner, FrameHandler {
     return this.#stage === 'closed'
   }
 
-  /** Begins a stream. Only for clients. @param block the encoded request headers @param last the request has no data */
+  /**
+   * Opens a stream. Clients only.
+   *
+   * @param block the encoded request headers
+   * @param last true if the request has no body
+   */
   request(block: Uint8Array, last: boolean, listener: StreamListener): Http2Stream {
     this.#lastOurs += 2
     const stream = new Http2Stream(this.#lastOurs, this, this.#streamWindow, this.#windowBytes)
     stream.hear(listener)
     this.#streams.set(stream.id, stream)
     stream.request(block, last)
-    // Closes after its open streams. The next request needs another connection.
+    // Close once the open streams finish. The next request needs a new connection.
     if (this.#lastOurs >= this.#limits.lastStream && this.isOpen) this.#stage = 'draining'
     return stream
   }
 
-  /** Sends a ping. Calls `heard` when it is answered. */
+  /** Sends a ping. Calls `onAck` when it is acknowledged. */
   sendPing(heard: () => void): void {
     this.#pongs.push(heard)
     this.sending.write(FrameType.Ping, 0, 0, new Uint8Array(8))
   }
 
-  /** Finishes the open streams, accepts no new ones, and closes. @param words the reason, for the other side */
+  /**
+   * Stops accepting streams, and closes once the open ones finish.
+   *
+   * @param reason sent to the peer
+   */
   drain(words = '', code: number = ErrorCode.NoError): void {
     if (!this.isOpen) return
     this.#stage = 'draining'
@@ -175,14 +191,18 @@ export class Connection implements StreamOwner, FrameHandler {
     this.#closeIfDone()
   }
 
-  /** Closes the connection and its streams immediately. @param words the reason, for the other side */
+  /**
+   * Closes the connection and its streams immediately.
+   *
+   * @param reason sent to the peer
+   */
   destroy(words?: string, code: number = ErrorCode.NoError): void {
-    // The socket may still be open, so that the other side can read the reason.
+    // The socket may have been left open so that the peer could read the reason.
     if (this.#stage === 'closed') this.#socket?.destroy()
     else this.#hangUp(words, code)
   }
 
-  /** @param patient whether to wait with closing the socket. If the other side is still sending, it could miss the reason. */
+  /** @param linger true to delay closing the socket. Otherwise a peer that is still sending could miss the reason. */
   #hangUp(words: string | undefined, code: number, { patient = false } = {}): void {
     if (words !== undefined) {
       this.#sendGoAway(code, words)
@@ -240,7 +260,8 @@ export class Connection implements StreamOwner, FrameHandler {
     const stream = this.#streams.get(id)
     if (stream === undefined) {
       this.#assertBegun(id)
-      // If this side has reset the stream, this data was already on its way. Otherwise the other side had ended it before.
+      // If this side reset the stream, the data was already in flight. Otherwise the peer had already ended the
+      // stream.
       if (!this.#reset.has(id)) this.refuse(id, ErrorCode.StreamClosed)
       return
     }
@@ -250,8 +271,8 @@ export class Connection implements StreamOwner, FrameHandler {
   }
 
   /**
-   * Opens the window of the connection again as soon as data arrives, and not when it is read. Otherwise a paused stream would
-   * use it up, and stop all others. The window of the stream itself makes its sender wait.
+   * Replenishes the connection window as soon as data arrives, not when it is read. Otherwise a paused stream would
+   * exhaust it and block all the others. Backpressure comes from each stream's own window.
    */
   #makeRoom(arrived: number): void {
     this.#arrived += arrived
@@ -261,7 +282,7 @@ export class Connection implements StreamOwner, FrameHandler {
     this.#arrived = 0
   }
 
-  /** Resets the paused stream that holds the most data. */
+  /** Resets the paused stream that is buffering the most data. */
   #dropGreediest(): void {
     const streams = [...this.#streams.values()]
     const greediest = streams.reduce((one, other) => (other.heldBytes > one.heldBytes ? other : one))
@@ -301,7 +322,7 @@ export class Connection implements StreamOwner, FrameHandler {
   reset(id: number, code: number): void {
     const stream = this.#streams.get(id)
     if (stream === undefined) return this.#assertBegun(id)
-    // Two, because the request that opened the stream has cancelled one.
+    // Count two, because the request that opened the stream offset one.
     this.#flood.add(2)
     stream.broken(code)
   }
@@ -392,7 +413,7 @@ export class Connection implements StreamOwner, FrameHandler {
     this.#reset.delete(oldest!)
   }
 
-  // ---- start and end ----
+  // ---- setup and shutdown ----
 
   #writeSettings(): void {
     const settings: [number, number][] = this.#isServer

@@ -12,32 +12,35 @@ import { Headers } from './headers.ts'
 import type { ConnectionLimits, FloodLimit } from './limits.ts'
 import { HeaderDecoder } from './hpack.ts'
 
-/** Receives frames whose format has been checked. Bytes are valid only during the call. */
+/** Receives well-formed frames. Bytes are valid only during the call. */
 export interface FrameHandler {
-  /** @param length the length of the payload with its padding, in bytes */
+  /** @param length the payload length including padding, in bytes */
   data(stream: number, bytes: Buffer, from: number, to: number, length: number, ended: boolean): void
-  /** @param isWrong the frame declares that the stream depends on itself, which is an error */
+  /** @param isMalformed true if the frame makes the stream depend on itself, which is an error */
   headers(stream: number, headers: Headers, ended: boolean, isWrong: boolean): void
   reset(stream: number, code: number): void
-  /** The other side has a window of `bytes` for each stream. Told once for a frame of settings. */
+  /** The peer's initial window for each stream is `bytes`. Called at most once per SETTINGS frame. */
   initialWindow(bytes: number): void
-  /** The other side allows this many streams at a time. */
+  /** The peer allows this many concurrent streams. */
   maxStreams(count: number): void
-  /** The other side keeps at most `bytes` of headers in its dynamic table. */
+  /** The peer's dynamic table holds at most `bytes` of headers. */
   headerTable(bytes: number): void
-  /** Called after the settings of a SETTINGS frame. */
+  /** Called after all settings in a SETTINGS frame have been reported. */
   settled(): void
   ping(bytes: Uint8Array): void
   pong(): void
-  /** @param last the last stream that the other side has handled @param words its reason */
+  /**
+   * @param last the ID of the last stream that the peer processed
+   * @param reason the peer's explanation
+   */
   goAway(last: number, words: string): void
-  /** @param stream 0: the connection */
+  /** @param stream 0 for the connection */
   windowUpdate(stream: number, bytes: number): void
-  /** The frame has an error that concerns only this stream. */
+  /** The frame has an error that affects only this stream. */
   refuse(stream: number, code: number): void
 }
 
-/** Checks the format of frames (RFC 9113, section 6) and decodes them. Throws a ConnectionError if one is malformed. */
+/** Validates and decodes frames (RFC 9113, section 6). Throws ConnectionError if one is malformed. */
 export class FrameParser {
   readonly #handler: FrameHandler
   readonly #flood: FloodLimit
@@ -102,7 +105,7 @@ export class FrameParser {
       case FrameType.PushPromise:
         throw wrong('server push is not allowed')
     }
-    // Frames of other types are ignored (section 5.5).
+    // Unknown frame types are ignored (section 5.5).
     this.#flood.add()
   }
 
@@ -128,7 +131,7 @@ export class FrameParser {
     this.#block(flags, bytes, first, last)
   }
 
-  /** Reads a part of a header block. Every block must be decoded, because the next ones depend on it. */
+  /** Reads a header block fragment. Every block must be decoded, because later ones depend on it. */
   #block(flags: number, bytes: Buffer, from: number, to: number): void {
     const { stream, ended, isWrong } = this.#blocks
     const headers = this.#blocks.add(has(flags, Flag.EndHeaders), bytes, from, to)
@@ -143,7 +146,7 @@ export class FrameParser {
     }
     if (isAck) return
     this.#flood.add()
-    // Every open stream hears of a new window: a frame could have thousands of them.
+    // Report only the last window size: each change visits every open stream, and one frame could contain thousands.
     let window: number | undefined
     for (let at = from; at < to; at += 6) {
       const setting = bytes.readUInt16BE(at)
@@ -157,7 +160,10 @@ export class FrameParser {
     this.#handler.settled()
   }
 
-  /** Ignores the other settings: this side sends only frames of the smallest maximum size. */
+  /**
+   * Validates a setting. MAX_FRAME_SIZE is otherwise ignored, because this side never sends frames above the default
+   * size.
+   */
   #check(setting: number, value: number): void {
     if (setting === Setting.EnablePush && value > 1) throw wrong('ENABLE_PUSH is neither 0 nor 1')
     if (setting === Setting.MaxFrameSize && (value < MAX_FRAME_BYTES || value >= 2 ** 24)) {
@@ -196,14 +202,14 @@ function assertStream(type: string, stream: number): void {
   if (stream === 0) throw wrong(`${type} must not be sent on stream 0`)
 }
 
-/** The start and the end of a padded frame's content. */
+/** Returns the start and end of a padded frame's content. */
 function unpadded(bytes: Buffer, from: number, to: number): [number, number] {
   const padding = bytes[from] ?? 0
   if (from === to || padding >= to - from) throw wrong('the padding is longer than the frame')
   return [from + 1, to - padding]
 }
 
-/** Takes a frame whose payload is `bytes` from `from` up to `to`. The bytes are valid only during the call. */
+/** Receives a frame whose payload spans `from` to `to` in `bytes`. The bytes are valid only during the call. */
 type TakeFrame = (
   type: number,
   flags: number,
@@ -213,12 +219,12 @@ type TakeFrame = (
   to: number,
 ) => void
 
-/** Splits received bytes into frames. A frame that arrives in one piece is not copied. */
+/** Splits received bytes into frames. A frame that arrives in a single chunk is not copied. */
 export class FrameReader {
   readonly #take: TakeFrame
   readonly #head = Buffer.alloc(HEAD_BYTES)
   #headBytes = 0
-  /** The payload of an incomplete frame, once its head is complete. */
+  /** The payload of an incomplete frame, once its header is complete. */
   #payload: Buffer | undefined
   #payloadBytes = 0
   #stopped = false
@@ -227,18 +233,18 @@ export class FrameReader {
     this.#take = take
   }
 
-  /** The stream of an incomplete DATA frame; 0 if there is none. */
+  /** The stream ID of a partially received DATA frame; 0 if there is none. */
   get arriving(): number {
     if (this.#payload === undefined || this.#head[3] !== FrameType.Data) return 0
     return this.#head.readUInt32BE(5) & 0x7fffffff
   }
 
-  /** Ignores everything from now on. */
+  /** Ignores all further input. */
   stop(): void {
     this.#stopped = true
   }
 
-  /** Reads the next piece. Throws a ConnectionError if a frame is too long, and whatever `take` throws. */
+  /** Reads the next chunk. Throws ConnectionError if a frame is too long, and propagates errors from `onFrame`. */
   read(piece: Buffer): void {
     let at = this.#headBytes > 0 ? this.#goOn(piece) : 0
     while (piece.length - at >= HEAD_BYTES && !this.#stopped) {
@@ -257,7 +263,7 @@ export class FrameReader {
     this.#payloadBytes = piece.copy(this.#payload, 0, at + HEAD_BYTES)
   }
 
-  /** Continues the incomplete frame. Returns the position of the next one. */
+  /** Continues the incomplete frame. Returns the offset of the next one. */
   #goOn(piece: Buffer): number {
     let at = 0
     if (this.#payload === undefined) {
@@ -288,18 +294,20 @@ function lengthOf(head: Buffer, at: number): number {
   throw new ConnectionError(ErrorCode.FrameSizeError, `a frame of ${length} bytes is too long`)
 }
 
-/** A part of a block counts this many bytes more than it has, for the memory around it. Otherwise there could be any number. */
+/**
+ * Extra bytes counted per header block fragment, for its memory overhead. This also bounds the number of fragments.
+ */
 const PART_OVERHEAD = 256
 
-/** Blocks of at most this many bytes are cached, */
+/** Maximum size of a cached header block, in bytes. */
 const MEMORABLE_BYTES = 1024
-/** and at most this many of them. */
+/** Maximum number of cached header blocks. */
 const MOST_REMEMBERED = 64
 
 /**
- * Assembles and decodes the header blocks of a connection. Clients repeat the same block many times, so decoded blocks are
- * cached by their bytes. The meaning of those bytes depends on the connection's dynamic table: after a change, the same
- * bytes could be another user's token. So every change of the table empties the cache.
+ * Assembles and decodes a connection's header blocks. Clients send the same block many times, so decoded blocks are
+ * cached by their bytes. What those bytes mean depends on the connection's dynamic table: after a change, the same
+ * bytes could be another user's token. So every change to the table clears the cache.
  */
 class HeaderBlocks {
   readonly #limits: ConnectionLimits
@@ -310,11 +318,11 @@ class HeaderBlocks {
   #bytes = 0
   /** True while a block is incomplete. */
   isOpen = false
-  /** The stream of the block. */
+  /** The stream that the block belongs to. */
   stream = 0
   /** True if the stream ends with the block. */
   ended = false
-  /** True if the frame had an error that concerns only the stream. */
+  /** True if the frame had an error that affects only the stream. */
   isWrong = false
 
   constructor(limits: ConnectionLimits) {
@@ -328,7 +336,10 @@ class HeaderBlocks {
     this.isWrong = isWrong
   }
 
-  /** Adds a part. Returns the headers if the block is `complete`. Throws a ConnectionError if it is malformed or too long. */
+  /**
+   * Adds a fragment. Returns the headers if the block is `complete`. Throws ConnectionError if it is malformed or too
+   * long.
+   */
   add(complete: boolean, bytes: Buffer, from: number, to: number): Headers | undefined {
     const { sentHeaderBytes } = this.#limits
     this.#bytes += to - from + PART_OVERHEAD
@@ -360,7 +371,7 @@ class HeaderBlocks {
     const known = this.#known.get(name)
     if (known !== undefined) return known
     const headers = new Headers(decoder.decode(bytes, from, to, headerBytes))
-    // Blocks that come only once must not keep out those that are repeated.
+    // One-off blocks must not crowd out repeated ones.
     if (this.#known.size === MOST_REMEMBERED) this.#known.clear()
     if (this.#knownSince === decoder.changes) this.#known.set(name, headers)
     return headers

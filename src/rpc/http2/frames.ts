@@ -12,7 +12,7 @@ export const FrameType = Object.freeze({
   Continuation: 9,
 })
 
-/** Frame flags. `Ack` belongs to SETTINGS and PING, `EndStream` to DATA and HEADERS. */
+/** Frame flags. `Ack` applies to SETTINGS and PING, `EndStream` to DATA and HEADERS. */
 export const Flag = Object.freeze({ Ack: 1, EndStream: 1, EndHeaders: 4, Padded: 8, Priority: 0x20 })
 
 /** Reasons for ending a stream or a connection (section 7). */
@@ -42,29 +42,29 @@ export const Setting = Object.freeze({
   MaxHeaderListSize: 6,
 })
 
-/** The head of a frame: length (3 bytes), type, flags, stream (4 bytes). */
+/** Size of a frame header: length (3 bytes), type, flags, stream ID (4 bytes). */
 export const HEAD_BYTES = 9
 
-/** The largest payload of a frame, in bytes. A receiver may allow more; Balsa never does. */
+/** Maximum frame payload, in bytes. A receiver may allow more, but Balsa never does. */
 export const MAX_FRAME_BYTES = 16_384
 
 /** The first bytes that a client sends. */
 export const PREFACE: Buffer = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n', 'latin1')
 
-/** The largest flow-control window, in bytes. Also the largest increment of one. */
+/** Maximum flow-control window, and maximum window increment, in bytes. */
 export const MAX_WINDOW = 2 ** 31 - 1
 
 /** The initial window of every stream and connection, in bytes. */
 export const DEFAULT_WINDOW = 65_535
 
-/** A number of four bytes. */
+/** Encodes a big-endian 32-bit unsigned integer. */
 export function uint32(value: number): Buffer {
   const bytes = Buffer.allocUnsafe(4)
   bytes.writeUInt32BE(value)
   return bytes
 }
 
-/** The payload of a SETTINGS frame. */
+/** Encodes the payload of a SETTINGS frame. */
 export function encodeSettings(settings: readonly (readonly [setting: number, value: number])[]): Buffer {
   const bytes = Buffer.alloc(6 * settings.length)
   for (const [at, [setting, value]] of settings.entries()) {
@@ -74,7 +74,7 @@ export function encodeSettings(settings: readonly (readonly [setting: number, va
   return bytes
 }
 
-/** The other side broke a rule of the protocol. The connection ends with this code. */
+/** The peer violated the protocol. The connection is closed with this code. */
 export class ConnectionError extends Error {
   override readonly name = 'ConnectionError'
   readonly code: number

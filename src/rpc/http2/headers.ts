@@ -10,12 +10,12 @@ const RESPONSE: ReadonlySet<string> = new Set([':status'])
 const NONE: ReadonlySet<string> = new Set()
 
 /**
- * The fields of a request, a response or trailers. Equal headers on a connection may share one object, so a result that is
- * derived from them can be kept in `memo`.
+ * The fields of a request, a response or trailers. Identical headers on a connection may share one object, so values
+ * derived from them can be cached in `memo`.
  */
 export class Headers {
   readonly fields: readonly Field[]
-  /** True if there were more fields than the limit allows. Any of them may be missing. */
+  /** True if the fields exceeded the size limit. Any of them may be missing. */
   readonly isCut: boolean
   readonly #values = new Map<string, string>()
   #isRequest: boolean | undefined
@@ -32,7 +32,7 @@ export class Headers {
     }
   }
 
-  /** The value of a field; undefined if there is none. Several values are joined by commas. */
+  /** Returns a field's value, or undefined if it is absent. Multiple values are joined with commas. */
   get(name: string): string | undefined {
     return this.#values.get(name)
   }
@@ -54,7 +54,7 @@ export class Headers {
     return (this.#isTrailers ??= this.#isWellFormed(NONE))
   }
 
-  /** @param pseudo the pseudo-header fields that are allowed, each once and before all others */
+  /** @param pseudo the allowed pseudo-header fields, each at most once and before all regular fields */
   #isWellFormed(pseudo: ReadonlySet<string>): boolean {
     const seen = new Set<string>()
     let isInFront = true

@@ -3,7 +3,7 @@ import { ConnectionError, ErrorCode } from './frames.ts'
 /** A header field. */
 export type Field = readonly [name: string, value: string]
 
-/** The static table (RFC 7541, appendix A), from index 1. */
+/** The static table (RFC 7541, appendix A), starting at index 1. */
 const STATIC: readonly Field[] = Object.freeze([
   [':authority', ''],
   [':method', 'GET'],
@@ -68,46 +68,46 @@ const STATIC: readonly Field[] = Object.freeze([
   ['www-authenticate', ''],
 ])
 
-/** The indexes of that table, by name, and by name and value. */
+/** Static table indexes by name, and by name and value. */
 const NAMED = new Map(STATIC.map(([name], at): [string, number] => [name, at + 1]).reverse())
 const WHOLE = new Map(STATIC.map(([name, value], at): [string, number] => [`${name}\0${value}`, at + 1]))
 
-/** The size of a field in the dynamic table exceeds its text by this many bytes (section 4.1). */
+/** Per-field overhead counted in the dynamic table, in bytes (section 4.1). */
 const FIELD_OVERHEAD = 32
 
-/** The largest size of the dynamic table, in bytes: the default of HTTP/2, which Balsa does not change. */
+/** Maximum size of the dynamic table, in bytes. This is the HTTP/2 default, which Balsa does not change. */
 export const TABLE_BYTES = 4096
 
 /**
- * Begins a header block by telling that the encoder's dynamic table is empty and stays so (section 6.3). An encoder that has no
- * table needs it, too, once the other side allows less than the default (section 4.2).
+ * A header block prefix that sets the encoder's dynamic table size to zero (section 6.3). Even an encoder that uses
+ * no table must send it once the peer allows less than the default (section 4.2).
  */
 export const NO_TABLE: Uint8Array = Uint8Array.of(0x20)
 
 /** The fields of a header block. */
 export interface DecodedBlock {
   readonly fields: readonly Field[]
-  /** True if fields are missing, because there was no room for them. */
+  /** True if fields were dropped because they exceeded the size limit. */
   readonly isCut: boolean
 }
 
-/** Decodes the header blocks of one connection in order. Each may change the meaning of the next ones. */
+/** Decodes one connection's header blocks, in order. Each block may change the meaning of later ones. */
 export class HeaderDecoder {
-  /** The dynamic table, the newest field last. */
+  /** The dynamic table, newest field last. */
   #fields: Field[] = []
   #tableBytes = 0
   #maxTableBytes = TABLE_BYTES
   #block: Buffer = Buffer.alloc(0)
   #at = 0
   #end = 0
-  /** Grows with every change of the dynamic table. Equal blocks have the same meaning as long as it stays the same. */
+  /** Incremented on every change to the dynamic table. While it is unchanged, identical blocks decode identically. */
   changes = 0
 
   /**
-   * Decodes the bytes of `block` from `from` up to `to`. Of fields that are too large together, only some are returned.
+   * Decodes `block` between `from` and `to`. Fields that would exceed the size limit are dropped.
    *
-   * @param maxBytes the largest size of all fields, in bytes, counted as in the table
-   * @throws ConnectionError if the block is malformed. Later blocks cannot be decoded then.
+   * @param maxBytes maximum total size of the fields, in bytes, counted as in the table
+   * @throws ConnectionError if the block is malformed, after which no later block can be decoded
    */
   decode(block: Buffer, from: number, to: number, maxBytes: number): DecodedBlock {
     this.#block = block
@@ -171,14 +171,14 @@ export class HeaderDecoder {
     if (gone > 0) this.#fields = this.#fields.slice(gone)
   }
 
-  /** Reads an integer that begins in those bits of the next byte that `mask` selects (section 5.1). */
+  /** Reads an integer whose prefix is the bits of the next byte selected by `mask` (section 5.1). */
   #integer(mask: number): number {
     let value = this.#byte() & mask
     if (value < mask) return value
     for (let factor = 1; ; factor *= 128) {
       const byte = this.#byte()
       value += (byte & 0x7f) * factor
-      // Digits of zero are limited, too: the factor would become infinite, and the value no number.
+      // Limit zero digits too, or the factor would become Infinity and the value NaN.
       if (value > 2 ** 31 || factor > 2 ** 31) throw broken('integer overflow')
       if (byte < 0x80) return value
     }
@@ -210,9 +210,12 @@ function broken(why: string): ConnectionError {
   return new ConnectionError(ErrorCode.CompressionError, `invalid header block: ${why}`)
 }
 
-/** Encodes fields without changing the dynamic table. So the result can be sent any number of times, on any connection. */
+/**
+ * Encodes fields without changing the dynamic table, so the result can be sent any number of times, on any
+ * connection.
+ */
 export function encodeHeaders(fields: readonly Field[]): Buffer {
-  // One character for each byte.
+  // One character per byte.
   let block = ''
   for (const [name, value] of fields) {
     const index = NAMED.get(name) ?? 0
@@ -227,7 +230,10 @@ function text(value: string): string {
   return integer(0, 0x7f, value.length) + value
 }
 
-/** @param pattern the high bits of the first byte @param mask the bits in which the number begins */
+/**
+ * @param pattern the high bits of the first byte
+ * @param mask the bits of the first byte that hold the integer's prefix
+ */
 function integer(pattern: number, mask: number, value: number): string {
   if (value < mask) return String.fromCharCode(pattern | value)
   const bytes = [pattern | mask]
@@ -237,8 +243,8 @@ function integer(pattern: number, mask: number, value: number): string {
 }
 
 /**
- * The length of each byte's code, in bits (RFC 7541, appendix B). The code is canonical, so the lengths determine the
- * codes: codes of the same length are in the order of their bytes.
+ * The length of each byte's Huffman code, in bits (RFC 7541, appendix B). The code is canonical, so the lengths
+ * determine it: codes of equal length are assigned in byte order.
  */
 const LENGTHS = Uint8Array.of(
   ...[13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 30, 28, 28, 28],
@@ -260,10 +266,10 @@ const LENGTHS = Uint8Array.of(
 
 const LONGEST = 30
 
-/** By length: the first code, and the position of its byte in `BYTES`. */
+/** For each code length: the first code, and the index of its byte in `SYMBOLS`. */
 const FIRST = new Uint32Array(LONGEST + 2)
 const OFFSET = new Uint16Array(LONGEST + 2)
-/** All bytes in the order of their codes. */
+/** All byte values, ordered by code. */
 const BYTES = Uint8Array.from(LENGTHS.keys()).sort(
   (one, other) => LENGTHS[one]! - LENGTHS[other]! || one - other,
 )
@@ -275,8 +281,9 @@ for (let length = 1; length <= LONGEST; length++) {
 }
 
 /**
- * By eight bits: the code of at most that length with which they begin, as its length in the high byte and what it stands for in
- * the low one. 0: the code is longer. Nearly all characters of headers have such a short code.
+ * Lookup table for codes of up to eight bits, indexed by the next eight bits of input. An entry has the code length
+ * in its high byte and the decoded byte in its low byte, or is 0 if the code is longer. Nearly all header characters
+ * have short codes.
  */
 const SHORT = new Uint16Array(256)
 
@@ -294,7 +301,7 @@ export function decodeHuffman(bytes: Uint8Array, from: number, to: number): stri
   const text = Buffer.allocUnsafe(Math.floor(((to - from) * 8) / SHORTEST))
   let size = 0
   let at = from
-  /** The next bits: `count` of them, at most 15. */
+  /** The bit buffer, which holds `count` bits, at most 15. */
   let bits = 0
   let count = 0
   while (at < to || count > 0) {
@@ -302,7 +309,7 @@ export function decodeHuffman(bytes: Uint8Array, from: number, to: number): stri
       bits = (bits << 8) | bytes[at++]!
       count += 8
     }
-    // The string may end with less than eight bits. Ones stand for the rest.
+    // If fewer than eight bits remain, pad with ones.
     const next = count >= 8 ? bits >> (count - 8) : (bits << (8 - count)) | (0xff >> count)
     const short = SHORT[next]!
     if (short !== 0 && short >> 8 <= count) {
@@ -311,7 +318,7 @@ export function decodeHuffman(bytes: Uint8Array, from: number, to: number): stri
       bits &= (1 << count) - 1
       continue
     }
-    // The padding must be shorter than a byte and have only ones.
+    // Padding must be shorter than a byte and consist only of ones.
     if (count < 8) return next === 0xff ? text.toString('latin1', 0, size) : undefined
     let code = next
     let length = 8

@@ -1,22 +1,30 @@
 import type { Clock } from '../../clock.ts'
 import { ConnectionError, ErrorCode } from './frames.ts'
 
-/** The limits of one connection. */
+/** Per-connection limits. */
 export interface ConnectionLimits {
-  /** The largest number of open streams. */
+  /** Maximum number of open streams. */
   readonly streams: number
-  /** The largest size of a request's headers, in bytes. Each field counts 32 bytes more than its text. A larger one is refused. */
+  /**
+   * Maximum size of a request's headers, in bytes, counting 32 extra bytes per field. Larger requests are rejected.
+   */
   readonly headerBytes: number
   /**
-   * The largest size of headers as they are sent, in bytes. Those of a refused request have to be read, too, because later ones
-   * depend on them. Beyond this, the connection is closed.
+   * Maximum size of headers on the wire, in bytes. Even a rejected request's headers must be decoded, because later
+   * ones depend on them. Beyond this, the connection is closed.
    */
   readonly sentHeaderBytes: number
-  /** The largest number of useless frames in `PERIOD_MS`: pings, settings, empty data, streams that are reset at once. */
+  /**
+   * Maximum number of overhead frames per `PERIOD_MS`: pings, settings, empty data, and streams that are reset
+   * immediately.
+   */
   readonly uselessFrames: number
-  /** The largest size of unread frames that are not subject to flow control, such as answers to pings, in bytes. */
+  /** Maximum size of unread frames that are exempt from flow control, such as ping acknowledgments, in bytes. */
   readonly unreadBytes: number
-  /** Paused streams may hold this much data that has arrived, in bytes. Beyond it, the one that holds the most is reset. */
+  /**
+   * Maximum received data buffered by paused streams, in bytes. Beyond this, the stream that buffers the most is
+   * reset.
+   */
   readonly heldBytes: number
   /**
    * The connection takes no further streams after one with this number, and its client opens another one. Clients should
@@ -35,18 +43,21 @@ export const CONNECTION_LIMITS: ConnectionLimits = Object.freeze({
   lastStream: 2 ** 30,
 })
 
-/** The limits for another node, which may cancel the calls of all its clients at once. */
+/** Limits for a connection from another node, which may cancel all of its clients' calls at the same time. */
 export const PEER_LIMITS: ConnectionLimits = Object.freeze({ ...CONNECTION_LIMITS, uselessFrames: 1_000_000 })
 
-/** Useless frames are counted over this time, in milliseconds. */
+/** Overhead frames are counted over this period, in milliseconds. */
 const PERIOD_MS = 10_000
 
-/** A DATA frame cancels this many useless frames. gRPC in C and Python sends two WINDOW_UPDATE frames for each message. */
+/**
+ * Each DATA frame offsets this many overhead frames. gRPC for C and Python sends two WINDOW_UPDATE frames per
+ * message.
+ */
 const PER_DATA = 4
 
 /**
- * Counts frames that cost time but make no progress. Some of them are necessary, so a request cancels one, and a sent DATA
- * frame cancels `PER_DATA`. A connection that sends little else is closed.
+ * Counts frames that cost time but make no progress. Some are necessary, so each request offsets one, and each DATA
+ * frame sent offsets `CREDIT_PER_DATA_FRAME`. A connection that sends little else is closed.
  */
 export class FloodLimit {
   readonly #limit: number
@@ -60,7 +71,7 @@ export class FloodLimit {
     this.#since = clock.now()
   }
 
-  /** Counts useless frames. Throws a ConnectionError if there are too many. */
+  /** Counts overhead frames. Throws ConnectionError if there are too many. */
   add(count = 1): void {
     this.#count += count
     if (this.#count <= this.#limit) return
@@ -72,7 +83,7 @@ export class FloodLimit {
     this.#count = 0
   }
 
-  /** Counts a frame that made progress. It cancels `count` useless ones. */
+  /** Records a frame that made progress, which offsets `count` overhead frames. */
   madeProgress(count = PER_DATA): void {
     this.#count = Math.max(0, this.#count - count)
   }

@@ -4,38 +4,41 @@ import { DEFAULT_WINDOW, Flag, FrameType, MAX_FRAME_BYTES, MAX_WINDOW, HEAD_BYTE
 import { NO_TABLE, TABLE_BYTES } from './hpack.ts'
 import type { FloodLimit } from './limits.ts'
 
-/** The largest number of open streams until the server has announced its own limit. */
+/** Maximum number of open streams until the server announces its own limit. */
 const FIRST_STREAMS = 100
 
-/** The result of an attempt to send. `blocked`: the window of the stream or the connection is used up. `done`: nothing waits. */
+/**
+ * The result of an attempt to send. `blocked`: the stream's or connection's window is exhausted. `done`: nothing is
+ * queued.
+ */
 export type Sent = 'sent' | 'stream blocked' | 'connection blocked' | 'done'
 
 /** A stream that has something to send. */
 export interface Sender {
-  /** True if this side has opened the stream. */
+  /** True if this side opened the stream. */
   readonly isOurs: boolean
-  /** True if the stream is still waiting to be opened, so that the other side does not know it. */
+  /** True if the stream is still waiting to be opened, so the peer does not know about it. */
   readonly isIdle: boolean
-  /** True if anything is waiting to be sent. */
+  /** True if anything is queued. */
   readonly isWaiting: boolean
   /** Sends the next frame. */
   sendNext(): Sent
 }
 
-/** The sending half of a connection. Data waits until both the other side and the socket can take it. */
+/** The sending half of a connection. Data is queued until both the peer and the socket can accept it. */
 export class Sending {
   readonly #outbox = new Outbox()
   readonly #flood: FloodLimit
-  /** The streams with waiting data. */
+  /** Streams with queued data. */
   readonly #waiting = new Set<Sender>()
-  /** The streams that are waiting to be opened, in the order of their numbers. */
+  /** Streams waiting to be opened, in ID order. */
   readonly #idle = new Set<Sender>()
-  /** The number of this side's open streams, and the largest number that is allowed. */
+  /** The number of open streams started by this side, and the maximum allowed. */
   #begun = 0
   #allowed = Infinity
   #settled = false
   #sendable = DEFAULT_WINDOW
-  /** True if the next header block has to begin with `NO_TABLE`. */
+  /** True if the next header block must start with `NO_TABLE`. */
   #disclaimsTable = false
   #scheduled = false
 
@@ -43,36 +46,36 @@ export class Sending {
     this.#flood = flood
   }
 
-  /** Sets the socket, and begins to write to it. */
+  /** Attaches the socket and starts writing to it. */
   attach(socket: Duplex): void {
     this.#outbox.attach(socket)
     socket.on('drain', this.#pump)
     this.#pumpSoon()
   }
 
-  /** Writes everything that has been gathered to the socket now. */
+  /** Writes all buffered frames to the socket now. */
   flush(): void {
     this.#outbox.flush()
   }
 
-  /** Drops everything from now on. */
+  /** Discards all current and future output. */
   stop(): void {
     this.#outbox.detach()
     this.#waiting.clear()
     this.#idle.clear()
   }
 
-  /** The number of bytes that the other side has not read, including frames that are not subject to flow control. */
+  /** The number of bytes that the peer has not read, including frames exempt from flow control. */
   get unread(): number {
     return this.#outbox.unread
   }
 
-  /** The connection's window: the number of data bytes that may be sent on all streams together. */
+  /** The connection window: the number of data bytes that may be sent across all streams. */
   get sendable(): number {
     return this.#sendable
   }
 
-  /** True if data has to wait, because the socket holds enough. */
+  /** True if data must wait because the socket's buffer is full. */
   get full(): boolean {
     return this.#outbox.full
   }
@@ -83,8 +86,8 @@ export class Sending {
   }
 
   /**
-   * Writes a frame. Its payload may have two parts. Data uses up the connection's window, and joins the frame before it if that has
-   * data of the same stream.
+   * Writes a frame, whose payload may be in two parts. DATA consumes the connection window, and is merged into the
+   * previous frame if that is DATA for the same stream.
    */
   write(type: number, flags: number, stream: number, one: Uint8Array, other?: Uint8Array): void {
     const length = one.length + (other?.length ?? 0)
@@ -96,12 +99,12 @@ export class Sending {
     if (type === FrameType.Data) this.#outbox.flushIfLarge()
   }
 
-  /** The other side allows a dynamic table of `bytes` for headers. */
+  /** Records that the peer limits the dynamic header table to `bytes`. */
   limitTable(bytes: number): void {
     if (bytes < TABLE_BYTES) this.#disclaimsTable = true
   }
 
-  /** Writes a header block, in as many frames as it needs. */
+  /** Writes a header block, split across frames if necessary. */
   headers(stream: number, encoded: Uint8Array, last: boolean): void {
     let block = encoded
     if (this.#disclaimsTable) {
@@ -124,12 +127,12 @@ export class Sending {
     this.#flood.madeProgress()
   }
 
-  /** Sets the largest number of this side's open streams. */
+  /** Sets the maximum number of streams that this side may have open. */
   allow(streams: number): void {
     this.#allowed = streams
   }
 
-  /** The other side's settings are here. Unless they say so, it allows any number of streams. */
+  /** Called once the peer's settings have arrived. Unless they set a limit, any number of streams is allowed. */
   settled(): void {
     this.#settled = true
     if (this.#idle.size > 0) this.#pumpSoon()
@@ -139,7 +142,7 @@ export class Sending {
     return this.#begun < (this.#settled ? this.#allowed : FIRST_STREAMS) && !this.full
   }
 
-  /** Returns true if a stream of this side may be opened now. Otherwise it has to `wait`. */
+  /** Claims a slot for a new stream. If this returns false, the caller must queue the stream instead. */
   begin(): boolean {
     if (this.#idle.size > 0 || !this.#mayBegin) return false
     this.#begun++
@@ -161,7 +164,7 @@ export class Sending {
     if (this.#idle.size > 0) this.#pumpSoon()
   }
 
-  /** Enlarges the connection's window. Returns false if it exceeds the largest window. */
+  /** Grows the connection window. Returns false if it overflows. */
   enlargeWindow(bytes: number): boolean {
     this.#sendable += bytes
     if (this.#waiting.size > 0) this.#pumpSoon()
@@ -174,7 +177,7 @@ export class Sending {
     queueMicrotask(this.#pump)
   }
 
-  /** Lets the streams send one frame each, in turn, so that none waits for another's long message. */
+  /** Sends one frame per stream, round-robin, so that no stream waits for another's long message. */
   readonly #pump = (): void => {
     this.#scheduled = false
     for (const stream of this.#idle) {
@@ -189,52 +192,60 @@ export class Sending {
       const went = stream.sendNext()
       if (went === 'connection blocked') continue
       this.#waiting.delete(stream)
-      // Moves the stream behind all others. This loop reaches it again there.
+      // Move the stream to the back of the queue, where this loop will reach it again.
       if (went === 'sent' && stream.isWaiting) this.#waiting.add(stream)
     }
   }
 }
 
-/** Frames are gathered in buffers between these sizes, in bytes. The newest write determines the size of the next buffer. */
+/**
+ * Frames are collected in buffers between these sizes, in bytes. The last write determines the size of the next
+ * buffer.
+ */
 const MIN_SLAB_BYTES = 512
 const MAX_SLAB_BYTES = 64 * 1024
 
 const NO_BYTES = Buffer.alloc(0)
 
-/** A payload of at least this many bytes is passed to the socket without a copy. */
+/** Payloads of at least this many bytes are passed to the socket without copying. */
 const LARGE_BYTES = 8 * 1024
 
-/** Data waits while the socket holds this many bytes, so that pings and their answers are not delayed. */
+/**
+ * Data waits while the socket has this many bytes buffered, so that pings and their acknowledgments are not delayed.
+ */
 const FULL_BYTES = 128 * 1024
 
 /**
- * Gathers the frames of one turn of the event loop and writes them to the socket together. Keeps no buffer between turns,
+ * Collects the frames of one event loop turn and writes them to the socket together. Keeps no buffer between turns,
  * because most connections are idle.
  */
 class Outbox {
   #socket: Duplex | undefined
   #slab: Buffer = NO_BYTES
   #slabBytes = MIN_SLAB_BYTES
-  /** The part of the slab that is not flushed yet. */
+  /** The unflushed part of the slab. */
   #from = 0
   #to = 0
-  /** The buffers that go before that part. */
+  /** The buffers that precede that part. */
   #chunks: Buffer[] = []
   #bytes = 0
   #scheduled = false
-  /** The newest frame, if it has data and can take more: its stream (otherwise 0), its length, and the place of its head. */
+  /**
+   * The last frame, if it is DATA and can be extended: its stream ID (otherwise 0), its length, and its header's
+   * position.
+   */
   #openStream = 0
   #openLength = 0
   #openSlab: Buffer = NO_BYTES
   #openAt = 0
 
-  /** Sets the socket, and writes to it what has been gathered. */
+  /** Attaches the socket and writes any buffered frames to it. */
   attach(socket: Duplex): void {
     this.#socket = socket
     this.#schedule()
   }
 
-  /** Drops everything from now on. */
+  /** Discards all current and future output. */
   detach(): void {
     this.#socket = undefined
     this.#chunks = []
@@ -243,17 +254,20 @@ class Outbox {
     this.#openStream = 0
   }
 
-  /** True if data has to wait, because there is no socket yet or it holds enough. The socket's 'drain' event ends that. */
+  /**
+   * True if data must wait, because there is no socket yet or its buffer is full. The socket's 'drain' event ends the
+   * wait.
+   */
   get full(): boolean {
     return this.#socket === undefined || this.unread >= FULL_BYTES
   }
 
-  /** Bytes that the system has not taken from this process. */
+  /** Bytes not yet handed to the operating system. */
   get unread(): number {
     return (this.#socket?.writableLength ?? 0) + this.#bytes
   }
 
-  /** Writes the head of a frame. Its payload must follow. */
+  /** Writes a frame header. The payload must follow. */
   head(type: number, flags: number, stream: number, length: number): void {
     this.#reserve(HEAD_BYTES)
     const slab = this.#slab
@@ -274,7 +288,10 @@ class Outbox {
     this.#wrote(HEAD_BYTES)
   }
 
-  /** Makes the newest frame longer, instead of a new one with data. The payload must follow. Returns false if that is not possible. */
+  /**
+   * Extends the last DATA frame instead of starting a new one. The payload must follow. Returns false if that is not
+   * possible.
+   */
   extend(flags: number, stream: number, more: number): boolean {
     const length = this.#openLength + more
     if (stream !== this.#openStream || length > MAX_FRAME_BYTES) return false
@@ -288,7 +305,7 @@ class Outbox {
     return true
   }
 
-  /** Writes bytes. They must not change afterwards. */
+  /** Writes bytes, which must not be modified afterward. */
   bytes(bytes: Uint8Array): void {
     const { length } = bytes
     if (length === 0) return
@@ -304,7 +321,10 @@ class Outbox {
     this.#schedule()
   }
 
-  /** The other side can begin to read, and the rest of this turn need not queue behind bytes that the socket would take. */
+  /**
+   * Flushes early, so that the peer can start reading and the rest of this turn does not queue behind bytes that the
+   * socket could take.
+   */
   flushIfLarge(): void {
     if (this.#bytes >= MAX_SLAB_BYTES) this.flush()
   }

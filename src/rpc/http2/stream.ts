@@ -3,45 +3,49 @@ import { ErrorCode, Flag, FrameType, MAX_FRAME_BYTES, uint32 } from './frames.ts
 import type { Headers } from './headers.ts'
 import type { Sender, Sending, Sent } from './sending.ts'
 
-/** Receives the events of a stream. None occurs during a call of the stream's own methods. */
+/** Receives a stream's events. They are never delivered synchronously from the stream's own methods. */
 export interface StreamListener {
   /** Response headers or trailers have arrived. */
   headers(headers: Headers): void
-  /** Data has arrived: `bytes` from `from` up to `to`. They are valid only during the call. */
+  /** Data has arrived, between `from` and `to` in `bytes`. It is valid only during the call. */
   data(bytes: Buffer, from: number, to: number): void
-  /** A part of a DATA frame has arrived. */
+  /** Part of a DATA frame has arrived. */
   arriving?(): void
-  /** `bytes` of the waiting data have been sent. */
+  /** `bytes` of queued data have been sent. */
   left?(bytes: number): void
-  /** The other side has ended its half of the stream. */
+  /** The peer has ended its half of the stream. */
   ended(): void
   /**
    * The stream is closed. Called at most once, as the last event.
    *
-   * @param code the reason, an `ErrorCode`; undefined if both sides have ended the stream normally
+   * @param code the reason, an `ErrorCode`; undefined if both sides ended the stream normally
    */
   closed(code: number | undefined): void
 }
 
-/** The connection of a stream. */
+/** The connection that a stream belongs to. */
 export interface StreamOwner {
   readonly sending: Sending
-  /** Counts the bytes that wait to be sent on all streams without a backlog of their own. */
+  /** Tracks the queued bytes of all streams that have no backlog of their own. */
   readonly backlog: { add(bytes: number): void } | undefined
-  /** Paused streams hold this many bytes more of the data that has arrived. */
+  /** Adjusts the total received data buffered by paused streams. */
   held(bytes: number): void
-  /** The stream is closed. @param reset true if this side has reset it */
+  /**
+   * Removes a closed stream.
+   *
+   * @param reset true if this side reset it
+   */
   forget(stream: Http2Stream, reset: boolean): void
 }
 
 /** The states of a stream (RFC 9113, section 5.1): `localEnded` is "half-closed (local)". */
 type Stage = 'open' | 'localEnded' | 'remoteEnded' | 'closed'
 
-/** A header block, or data, that waits to be sent. */
+/** A queued header block or chunk of data. */
 interface Piece {
   readonly type: number
   bytes: Uint8Array
-  /** The memory at whose start the bytes lie, once more data has joined them. */
+  /** The buffer that backs `bytes`, once more data has been appended. */
   room?: Buffer
   /** Ends this side's half of the stream. */
   readonly last: boolean
@@ -49,46 +53,49 @@ interface Piece {
 
 const NO_BYTES = new Uint8Array(0)
 
-/** A frame with only a part of a message counts as progress if it has at least this many bytes. */
+/** A frame with only part of a message counts as progress if it has at least this many bytes. */
 const WORTHWHILE_BYTES = 1024
 
-/** A piece in memory counts this many bytes more than it has, because the objects around it take memory too. */
+/** Extra bytes counted per chunk in memory, for the objects that hold it. */
 const PIECE_OVERHEAD = 256
 
-/** A stream of a connection, from its first headers to its end. */
+/** An HTTP/2 stream, from its first headers until it closes. */
 export class Http2Stream implements Sender {
   readonly id: number
   readonly #owner: StreamOwner
   readonly #sending: Sending
-  /** The full window of this side, in bytes. */
+  /** This side's full window size, in bytes. */
   readonly #window: number
   #listener: StreamListener | undefined
   #stage: Stage = 'open'
   isOurs = false
   isIdle = false
-  /** Counts the bytes that wait to be sent. Can be replaced until something is sent. */
+  /** Tracks the queued bytes. Can be replaced until something is sent. */
   backlog: StreamOwner['backlog']
-  /** The pieces that wait, the oldest first. */
+  /** Queued chunks, oldest first. */
   #queue: Piece[] = []
-  /** The number of bytes of the first piece that have been sent. */
+  /** The number of bytes of the first chunk already sent. */
   #sent = 0
-  /** The number of data bytes that wait. */
+  /** The number of queued data bytes. */
   #unsent = 0
-  /** The numbers of data bytes that may be sent and received. */
+  /** The number of data bytes that may currently be sent and received. */
   #sendable: number
   #receivable: number
-  /** The number of bytes that were processed since the last WINDOW_UPDATE. */
+  /** The number of bytes processed since the last WINDOW_UPDATE. */
   #consumed = 0
-  /** The data that arrived while the stream was paused; undefined if it is not paused. */
+  /** Data received while the stream is paused; undefined if it is not paused. */
   #held: Buffer[] | undefined
-  /** The memory that this data takes, in bytes. */
+  /** Memory used by that data, in bytes. */
   heldBytes = 0
-  /** True if the other side has ended its half meanwhile. */
+  /** True if the peer ended its half while the stream was paused. */
   #heldEnd = false
-  /** The number of data bytes that must still arrive, if the request has a content-length. */
+  /** The number of data bytes still expected, if the request has a content-length. */
   #expected: number | undefined
 
-  /** @param sendable the initial window of the other side, in bytes @param window that of this side */
+  /**
+   * @param sendWindow the peer's initial window, in bytes
+   * @param window this side's window, in bytes
+   */
   constructor(id: number, owner: StreamOwner, sendable: number, window: number) {
     this.id = id
     this.#owner = owner
@@ -99,12 +106,12 @@ export class Http2Stream implements Sender {
     this.#window = window
   }
 
-  /** The number of data bytes that wait to be sent. */
+  /** The number of data bytes waiting to be sent. */
   get unsentBytes(): number {
     return this.#unsent
   }
 
-  /** Sets the listener. With undefined, events are dropped. */
+  /** Sets the listener. If it is undefined, events are dropped. */
   hear(listener: StreamListener | undefined): void {
     this.#listener = listener
   }
@@ -115,7 +122,11 @@ export class Http2Stream implements Sender {
 
   // ---- sending ----
 
-  /** Opens a stream of this side with an encoded header block. @param last the request has no data */
+  /**
+   * Opens the stream from this side with an encoded header block.
+   *
+   * @param last true if the request has no body
+   */
   request(block: Uint8Array, last: boolean): void {
     this.isOurs = true
     if (this.#sending.begin()) {
@@ -127,7 +138,11 @@ export class Http2Stream implements Sender {
     this.#wait({ type: FrameType.Headers, bytes: block, last })
   }
 
-  /** Sends an encoded header block. @param last ends this side's half of the stream */
+  /**
+   * Sends an encoded header block.
+   *
+   * @param last true to end this side's half of the stream
+   */
   headers(block: Uint8Array, last: boolean): void {
     if (!this.#maySpeak) return
     if (this.#queue.length > 0 || this.#sending.full) {
@@ -138,7 +153,7 @@ export class Http2Stream implements Sender {
     if (last) this.#endLocal()
   }
 
-  /** Sends data that has two parts. The second must not change afterwards. */
+  /** Sends data in two parts. The second must not be modified afterward. */
   data(one: Uint8Array, other: Uint8Array): void {
     if (!this.#maySpeak) return
     const length = one.length + other.length
@@ -152,12 +167,14 @@ export class Http2Stream implements Sender {
       sending.madeProgress()
       return
     }
-    // The first part is copied, because its memory is used again.
+    // Copy the first part, because the caller reuses its memory.
     if (!this.#join(one)) this.#wait({ type: FrameType.Data, bytes: Uint8Array.from(one), last: false })
     if (!this.#join(other)) this.#wait({ type: FrameType.Data, bytes: other, last: false })
   }
 
-  /** Writes the connection's frames to its socket now. Data that waits for a window or its turn still waits. */
+  /**
+   * Writes the connection's frames to its socket now. Data that is waiting for a window or for its turn stays queued.
+   */
   flush(): void {
     this.#sending.flush()
   }
@@ -173,7 +190,11 @@ export class Http2Stream implements Sender {
     this.#endLocal()
   }
 
-  /** Closes the stream immediately. No event follows. @param code an `ErrorCode` */
+  /**
+   * Closes the stream immediately. No further events are delivered.
+   *
+   * @param code an `ErrorCode`
+   */
   reset(code: number): void {
     if (this.#stage === 'closed') return
     if (!this.isIdle) this.#sending.write(FrameType.RstStream, 0, this.id, Uint8Array.of(0, 0, 0, code))
@@ -181,7 +202,7 @@ export class Http2Stream implements Sender {
     this.#close(code, { reset: !this.isIdle })
   }
 
-  /** Stops processing data. The other side must stop sending when the window is used up. */
+  /** Stops processing data. The peer must stop sending once the window is exhausted. */
   pause(): void {
     this.#held ??= []
   }
@@ -222,7 +243,7 @@ export class Http2Stream implements Sender {
 
   // ---- receiving ----
 
-  /** Enlarges the other side's window. Returns false if it exceeds the largest window. */
+  /** Grows the send window. Returns false if it overflows. */
   enlargeWindow(bytes: number): boolean {
     this.#sendable += bytes
     if (this.#sendable > 2 ** 31 - 1) return false
@@ -230,7 +251,7 @@ export class Http2Stream implements Sender {
     return true
   }
 
-  /** The request has begun. @param length its content-length */
+  /** Records the request's content-length, if it has one. */
   begun(length: string | undefined): void {
     if (length !== undefined) this.#expected = Number(length)
   }
@@ -242,7 +263,11 @@ export class Http2Stream implements Sender {
     return ended ? this.#endRemote() : undefined
   }
 
-  /** Returns an `ErrorCode` if data is not allowed now. @param length the length of the payload with its padding */
+  /**
+   * Returns an `ErrorCode` if data is not allowed now.
+   *
+   * @param length the payload length including padding
+   */
   receiveData(bytes: Buffer, from: number, to: number, length: number, ended: boolean): number | undefined {
     this.#receivable -= length
     if (!this.#mayListen) return ErrorCode.StreamClosed
@@ -268,7 +293,11 @@ export class Http2Stream implements Sender {
     if (this.#held === undefined) this.#listener?.arriving?.()
   }
 
-  /** The stream was reset, or the connection was lost. @param code an `ErrorCode` */
+  /**
+   * Closes the stream because it was reset or the connection was lost.
+   *
+   * @param code an `ErrorCode`
+   */
   broken(code: number): void {
     this.#close(code)
   }
@@ -291,8 +320,8 @@ export class Http2Stream implements Sender {
   }
 
   /**
-   * Adds data to the last piece that waits, if both fit into a frame. Otherwise a reader that is behind would get two frames for each
-   * small message, and fall further behind. Returns false if the data needs a piece of its own.
+   * Appends data to the last queued chunk, if both fit in one frame. Otherwise a slow reader would get two frames for
+   * each small message, and fall further behind. Returns false if the data needs its own chunk.
    */
   #join(bytes: Uint8Array): boolean {
     if (bytes.length === 0) return true
@@ -317,7 +346,7 @@ export class Http2Stream implements Sender {
     this.backlog?.add(-PIECE_OVERHEAD - (type === FrameType.Headers ? bytes.length : 0))
   }
 
-  /** Lets the other side send as many bytes again. Sends a WINDOW_UPDATE only when half the window has been used. */
+  /** Returns consumed bytes to the peer's window. Sends a WINDOW_UPDATE only once half the window has been used. */
   #consume(length: number, ended: boolean): void {
     this.#consumed += length
     if (ended || this.#consumed < this.#window / 2 || this.#stage === 'closed') return
@@ -340,7 +369,7 @@ export class Http2Stream implements Sender {
       this.#listener?.data(bytes, 0, bytes.length)
       this.#consume(bytes.length, this.#heldEnd)
     }
-    // A listener has paused the stream again. Nothing else has arrived meanwhile.
+    // The listener paused the stream again. Nothing else has arrived in the meantime.
     if (this.#isPaused) this.#held = held
     else if (this.#heldEnd && this.#stage !== 'closed') this.#endRemote()
   }
@@ -350,7 +379,7 @@ export class Http2Stream implements Sender {
   }
 
   #endLocal(): void {
-    // No event may occur during a call of a method.
+    // Events must not be delivered synchronously from a method.
     if (this.#stage === 'remoteEnded') this.#close(undefined, { later: true })
     else {
       this.#stage = 'localEnded'
@@ -359,8 +388,8 @@ export class Http2Stream implements Sender {
   }
 
   /**
-   * A complete answer ends the stream, even if the client has not finished the request. grpc-js keeps the stream open until it
-   * receives RST_STREAM (section 8.1).
+   * A complete response ends the stream, even if the client has not finished its request. grpc-js keeps the stream
+   * open until it receives RST_STREAM (section 8.1).
    */
   #endRequest(): void {
     if (this.#stage !== 'localEnded') return
@@ -380,7 +409,7 @@ export class Http2Stream implements Sender {
       listener?.ended()
       return undefined
     }
-    // The listener may call methods of the stream. They do nothing any more.
+    // Close first: the listener may call the stream's methods, which are then no-ops.
     this.#listener = undefined
     this.#close(undefined)
     listener?.ended()
@@ -403,7 +432,8 @@ export class Http2Stream implements Sender {
     this.#listener = undefined
     if (later) queueMicrotask(() => listener?.closed(code))
     else listener?.closed(code)
-    // The connection may close with its last stream. Until then, the listener can see whether it was lost.
+    // Do this last: the connection may close with its last stream, and the listener must see whether it had been
+    // lost.
     this.#owner.forget(this, reset)
   }
 }

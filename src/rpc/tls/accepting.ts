@@ -5,54 +5,54 @@ import { certificateOf, reasonOf, type Certificate } from './certificate.ts'
 import type { Credentials } from './credentials.ts'
 
 /**
- * Begun in one turn of the event loop. Each takes the processor for up to a millisecond, and a leader has to send its heartbeats in
- * between.
+ * Maximum number of handshakes started per event loop turn. Each takes up to a millisecond of CPU time, and a leader
+ * must send its heartbeats in between.
  */
 const MOST_PER_TURN = 4
 
-/** The first byte of a TLS connection: a record of the handshake (RFC 8446, section 5.1). */
+/** The first byte of a TLS connection: the handshake record type (RFC 8446, section 5.1). */
 const HANDSHAKE = 0x16
 
-/** `optional`: clients may show a certificate. `nodes`: only the certificates of nodes are accepted. */
+/** `optional`: clients may present a certificate. `nodes`: only node certificates are accepted. */
 export type Wanted = 'none' | 'optional' | 'required' | 'nodes'
 
 /** A connection after its handshake. */
 export interface Arrival {
   readonly socket: Socket
-  /** The certificate of the other side, if it is valid. */
+  /** The peer's certificate, if it is valid. */
   readonly certificate?: Certificate | undefined
-  /** The reason why the other side must not ask anything. */
+  /** If set, the reason why all of the peer's requests must be rejected. */
   readonly refusal?: string | undefined
 }
 
-/** Does the server's part of TLS, for sockets that another server has accepted. */
+/** Performs the server side of the TLS handshake, for sockets accepted by another server. */
 export class TlsAcceptor {
   readonly #credentials: Credentials
   readonly #wanted: Wanted
-  /** Does not listen. It is given connections. */
+  /** Never listens; connections are handed to it. */
   readonly #server: TlsServer
   readonly #arrived = new Map<string, (arrival: Arrival) => void>()
-  /** The connections whose handshake has to wait. */
+  /** Handshakes waiting to start. */
   #waiting: (() => void)[] = []
 
   constructor(credentials: Credentials, wanted: Wanted) {
     this.#credentials = credentials
     this.#wanted = wanted
-    // With tickets, a client could come back after its certificate has expired.
+    // With session tickets, a client could resume a session after its certificate has expired.
     const options = () => ({ ...credentials.options, secureOptions: constants.SSL_OP_NO_TICKET })
     this.#server = createServer({
       ...options(),
-      // The first that the client speaks, too. gRPC needs HTTP/2, also behind proxies that speak both.
+      // In order of preference. gRPC needs HTTP/2, even behind proxies that support both.
       ALPNProtocols: ['h2', 'http/1.1'],
       requestCert: wanted !== 'none',
-      // Otherwise the client would not learn the reason.
+      // Certificates are rejected after the handshake instead, so that the client learns the reason.
       rejectUnauthorized: false,
     })
     this.#server.on('secureConnection', (socket) => this.#secured(socket))
     credentials.renewed = () => this.#server.setSecureContext(options())
   }
 
-  /** Calls `arrived` after the handshake, unless the connection is closed before. */
+  /** Calls `onAccepted` after the handshake, unless the connection closes first. */
   accept(socket: Socket, arrived: (arrival: Arrival) => void): void {
     socket.once('data', (first: Buffer) => {
       socket.pause()
@@ -111,7 +111,7 @@ export class TlsAcceptor {
   }
 }
 
-/** Names a connection by its two ends. The socket with TLS has the same name as the one that it is based on. */
+/** Identifies a connection by its endpoints. A TLS socket has the same key as its underlying socket. */
 function describe({ localAddress, remoteAddress, remotePort }: Socket): string {
   return `${localAddress} ${remoteAddress} ${remotePort}`
 }

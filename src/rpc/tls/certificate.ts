@@ -1,19 +1,21 @@
 import type { PeerCertificate, TLSSocket } from 'node:tls'
 
-/** The sides of a connection for which a certificate can be meant (RFC 5280, section 4.2.1.12). */
+/**
+ * Extended key usages: the sides of a connection that a certificate can be valid for (RFC 5280, section 4.2.1.12).
+ */
 export const USES = { server: '1.3.6.1.5.5.7.3.1', client: '1.3.6.1.5.5.7.3.2' } as const
 
-/** The facts that a certificate proves about the other side of a connection. */
+/** What a certificate proves about the peer. */
 export interface Certificate {
-  /** The common name of its subject; undefined if it has none, or several. */
+  /** The subject's common name; undefined if it has none, or more than one. */
   readonly commonName: string | undefined
-  /** The names that the other side may call itself: the common name and the DNS names. */
+  /** The names that the peer may claim: the common name and the DNS names. */
   readonly names: readonly string[]
-  /** False if it is only meant for clients. */
+  /** False if it is valid only for clients. */
   readonly isForServers: boolean
 }
 
-/** The certificate that the other side has shown; undefined if it has shown none. Says nothing about its validity. */
+/** Returns the peer's certificate without validating it; undefined if it presented none. */
 export function certificateOf(socket: TLSSocket): Certificate | undefined {
   const shown = socket.getPeerCertificate() as Partial<PeerCertificate> | null
   if (shown?.subject === undefined) return undefined
@@ -26,9 +28,10 @@ export function certificateOf(socket: TLSSocket): Certificate | undefined {
   }
 }
 
-/** The DNS names in Node's list, such as `DNS:n1, IP Address:10.0.0.1`. */
+/** Extracts the DNS names from Node's list format, such as `DNS:n1, IP Address:10.0.0.1`. */
 function dnsNames(list: string): string[] {
-  // Names with special characters are quoted. No host has them, and one could look like a list.
+  // Drop quoted names. They contain special characters, which no host name has, and could be crafted to look like a
+  // list.
   const plain = list.replaceAll(/"(?:[^"\\]|\\.)*"/g, '')
   return plain
     .split(', ')
@@ -38,7 +41,7 @@ function dnsNames(list: string): string[] {
 
 const OTHER_AUTHORITY = 'it was issued by an authority that is not trusted'
 
-/** The reasons why OpenSSL refuses a certificate, by its codes. */
+/** Explanations for OpenSSL's certificate verification errors. */
 const REASONS: Readonly<Record<string, string>> = {
   CERT_HAS_EXPIRED: 'it has expired',
   CERT_NOT_YET_VALID: 'it is not valid yet, or the clock is wrong',
@@ -56,7 +59,11 @@ const REASONS: Readonly<Record<string, string>> = {
   CRL_SIGNATURE_FAILURE: 'the revocation list was not signed by its authority',
 }
 
-/** Says why a certificate is refused; undefined if the code is not about a certificate. @param code OpenSSL's */
+/**
+ * Explains why a certificate was rejected; undefined if the code is not a certificate error.
+ *
+ * @param code an OpenSSL error code
+ */
 export function reasonOf(code: string | undefined): string | undefined {
   return code === undefined ? undefined : REASONS[code]
 }

@@ -15,26 +15,29 @@ import { type DialTls, PROTOCOL } from './dialing.ts'
 import { certificatesIn, privateKeyIn, textOf } from './pem.ts'
 import { RevocationList } from './revocation-list.ts'
 
-/** The interval at which the files are checked for changes, in milliseconds. */
+/** How often the files are checked for changes, in milliseconds. */
 const CHECK_MS = 1000
 const DAY_MS = 24 * 3_600_000
-/** The time before a certificate or a list expires in which there are warnings, in milliseconds. */
+/** How long before a certificate or revocation list expires to start warning, in milliseconds. */
 const EXPIRES_SOON_MS = 14 * DAY_MS
-/** Many authorities make a new list every day or week. So the warnings begin when this part of its time is left. */
+/**
+ * Many authorities reissue their revocation list daily or weekly, so warn only when this fraction of its lifetime
+ * remains.
+ */
 const LAST_PART = 0.25
 
-/** The files of a port's certificates, in PEM form. */
+/** A port's certificate files, in PEM format. */
 export interface CertificateFiles {
-  /** The start of their flags: `--tls` for `--tls-cert`, `--tls-key` and `--tls-ca`. */
+  /** The prefix of their flags: `--tls` for `--tls-cert`, `--tls-key` and `--tls-ca`. */
   readonly flags: string
-  /** The certificate of this side, and those between it and its authority. */
+  /** This side's certificate, followed by any intermediates. */
   readonly cert: string
   readonly key: string
-  /** The authorities that are trusted. */
+  /** The trusted certificate authorities. */
   readonly ca: string | undefined
-  /** The certificates that each of them has revoked. */
+  /** The revocation list of each of those authorities. */
   readonly crl?: string | undefined
-  /** The sides of connections on which the certificate is shown. Default: only that of the server. */
+  /** The sides of a connection on which the certificate is presented. Default: server only. */
   readonly uses?: readonly (keyof typeof USES)[]
 }
 
@@ -51,22 +54,23 @@ export interface CredentialsParts {
 }
 
 /**
- * The certificates of a port, read again when their files change. Open connections keep those with which they began, but are closed
- * if the other side's certificate is revoked. If the new files are wrong, the old certificates stay in use.
+ * A port's certificates, reloaded when their files change. Open connections keep the certificates they started with,
+ * but are closed if the peer's certificate is revoked. If the new files are invalid, the old certificates stay in
+ * use.
  */
 export class Credentials implements DialTls {
   readonly #files: CertificateFiles
   readonly #parts: CredentialsParts
   #loaded: Loaded
-  /** The state of the files that were read last, and at the last check. */
+  /** The state of the files when they were last read, and when they were last checked. */
   #read: string
   #seen: string
   #timer: Timer | undefined
   #warnedAt = -Infinity
   #isClosed = false
-  /** The open connections whose other side has shown a certificate. */
+  /** Open connections whose peer presented a certificate. */
   readonly #open = new Set<TLSSocket>()
-  /** Called when other certificates are in use. */
+  /** Called after the certificates have been reloaded. */
   renewed: () => void = () => {}
 
   private constructor(files: CertificateFiles, parts: CredentialsParts, state: string, loaded: Loaded) {
@@ -79,7 +83,7 @@ export class Credentials implements DialTls {
     this.#checkSoon()
   }
 
-  /** Reads the files. Throws ConfigurationError if they are wrong. */
+  /** Reads the files. Throws ConfigurationError if they are invalid. */
   static async load(files: CertificateFiles, parts: CredentialsParts): Promise<Credentials> {
     const state = await stateOf(files)
     return new Credentials(files, parts, state, await load(files))
@@ -93,12 +97,12 @@ export class Credentials implements DialTls {
     return this.#loaded.context
   }
 
-  /** The time at which the certificate or its authority expires, in milliseconds since 1970. */
+  /** When the certificate or its authority expires, in milliseconds since the epoch. */
   get expiresAt(): number {
     return this.#loaded.expiresAt
   }
 
-  /** Says what expires soon, or has expired; undefined if all is well. */
+  /** Describes anything that has expired or will soon; undefined if nothing does. */
   get warning(): string | undefined {
     const { expiresAt, lists } = this.#loaded
     const { flags } = this.#files
@@ -113,24 +117,25 @@ export class Credentials implements DialTls {
     return warnings.filter((text) => text !== undefined).join('; ') || undefined
   }
 
-  /** Takes note of a connection after its handshake. It is closed once the other side's certificate is revoked. */
+  /** Tracks a connection after its handshake, so that it can be closed if the peer's certificate is revoked. */
   readonly opened = (socket: TLSSocket): void => {
     if (this.#files.crl === undefined) return
     this.#open.add(socket)
     socket.once('close', () => this.#open.delete(socket))
-    // A list may have come during the handshake.
+    // A new revocation list may have been loaded during the handshake.
     this.#closeIfRevoked(socket)
   }
 
   #closeIfRevoked(socket: TLSSocket): void {
-    // Node's getPeerX509Certificate() takes the certificate of a server away from the connection: a second call finds none.
+    // Node's getPeerX509Certificate() removes a server's certificate from the connection, so a second call would find
+    // none.
     const { raw, subject } = (socket.getPeerCertificate() ?? {}) as Partial<PeerCertificate>
     if (raw === undefined || !this.#loaded.lists.some((list) => list.has({ raw }))) return
     this.#parts.logger.info({ name: subject?.CN }, 'closed a connection: its certificate was revoked')
     socket.destroy()
   }
 
-  /** Stops looking at the files. */
+  /** Stops polling the files. */
   close(): void {
     this.#isClosed = true
     this.#timer?.cancel()
@@ -143,7 +148,7 @@ export class Credentials implements DialTls {
 
   async #check(): Promise<void> {
     const state = await stateOf(this.#files)
-    // The files are written one after the other. They belong together once they have stayed the same for a while.
+    // The files are written one at a time, so assume that they match only once they have stopped changing.
     const isSettled = state === this.#seen
     this.#seen = state
     if (isSettled && state !== this.#read) {
@@ -180,7 +185,7 @@ export class Credentials implements DialTls {
     for (const socket of this.#open) this.#closeIfRevoked(socket)
   }
 
-  /** Logs once a day that the certificate expires. */
+  /** Logs the expiry warning, at most once a day. */
   #warn(): void {
     const { clock, logger } = this.#parts
     const { warning } = this
@@ -190,7 +195,7 @@ export class Credentials implements DialTls {
   }
 }
 
-/** Changes whenever one of the files does. */
+/** Returns a fingerprint that changes whenever one of the files does. */
 async function stateOf({ cert, key, ca, crl }: CertificateFiles): Promise<string> {
   const files = [cert, key, ca, crl].filter((path) => path !== undefined)
   const states = files.map(async (path) => {
@@ -260,9 +265,9 @@ function parsed<T>(file: string, what: string, parse: () => T): T {
   }
 }
 
-/** Others refuse a certificate that is not meant for its side of the connection. */
+/** Peers reject a certificate that is not valid for its side of the connection. */
 function checkUses(own: X509Certificate, uses: readonly (keyof typeof USES)[], file: string): void {
-  // Node gives them this name. Without any, the certificate is good for all.
+  // Node exposes the extended key usages as `keyUsage`. A certificate without any is valid for all uses.
   const meant = own.keyUsage as readonly string[] | undefined
   const lacking = uses.find((use) => meant?.includes(USES[use]) === false)
   if (lacking === undefined) return
@@ -271,19 +276,21 @@ function checkUses(own: X509Certificate, uses: readonly (keyof typeof USES)[], f
   )
 }
 
-/** True if everybody is refused because of an old certificate or list. */
+/** True if the certificate or a revocation list has expired, so that all connections would be rejected. */
 function hasEnded({ expiresAt, lists }: Loaded): boolean {
   return Math.min(expiresAt, ...lists.map((list) => list.expiresAt)) < Date.now()
 }
 
-/** A certificate ends with its authority. While an authority is being replaced, the newest one counts. */
+/**
+ * A certificate expires no later than its authority. While an authority is being rotated, the latest expiry counts.
+ */
 function expiryOf(own: X509Certificate, authorities: readonly X509Certificate[]): number {
   const issuers = authorities.filter((authority) => own.checkIssued(authority))
   const ends = issuers.map(({ validTo }) => Date.parse(validTo))
   return Math.min(Date.parse(own.validTo), ends.length === 0 ? Infinity : Math.max(...ends))
 }
 
-/** Says that something expires within `soonMs`, or has expired. Undefined if neither is true. */
+/** Returns a warning if something has expired or will within `soonMs`; otherwise undefined. */
 function expiryWarning(what: string, expiresAt: number, soonMs: number): string | undefined {
   const leftMs = expiresAt - Date.now()
   if (leftMs > soonMs) return undefined

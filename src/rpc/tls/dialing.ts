@@ -8,29 +8,33 @@ import { reasonOf } from './certificate.ts'
 export interface DialTls {
   /** The trusted authorities, and this side's certificate if it has one. Read for each connection. */
   readonly context: SecureContext
-  /** Why newer certificates than these are not in use. Undefined if there are none. */
+  /** Why newer certificates could not be loaded; undefined if there are none. */
   readonly problem?: string | undefined
-  /** The name that the server's certificate must have. Default: the host that is dialled. */
+  /** The name that the server's certificate must match. Default: the dialed host. */
   readonly serverName?: string | undefined
-  /** Is told of each connection after its handshake. */
+  /** Called for each connection after its handshake. */
   readonly opened?: ((socket: TLSSocket) => void) | undefined
 }
 
-/** Receives the result of a handshake: one of the two, unless the socket is destroyed before. */
+/** Receives the result of a handshake. Exactly one method is called, unless the socket is destroyed first. */
 interface HandshakeListener {
   secured(socket: TLSSocket): void
-  /** The status is INVALID_ARGUMENT if somebody has to correct a setting or a certificate. */
+  /** The status is INVALID_ARGUMENT if a setting or a certificate has to be fixed. */
   failed(why: StreamStatus): void
 }
 
-/** Begins TLS on a connected socket. @param host the name or address that was dialled */
+/**
+ * Starts TLS on a connected socket.
+ *
+ * @param host the name or address that was dialed
+ */
 export function secure(socket: Socket, host: string, tls: DialTls, listener: HandshakeListener): void {
   const { context, serverName = host, opened } = tls
   const secured = connect({
     socket,
     secureContext: context,
     ALPNProtocols: ['h2'],
-    // Decides which name the certificate needs. Only names may be sent to the server, not addresses.
+    // `host` is the name that the certificate must match. SNI may only carry names, not IP addresses.
     host: serverName,
     ...(isIP(serverName) === 0 && { servername: serverName }),
   })
@@ -66,16 +70,16 @@ function mistakeOf(error: NodeJS.ErrnoException, name: string): string | undefin
     const { reason: found } = error as { reason?: string }
     return `the server certificate is not valid for ${name}: ${found}`
   }
-  // An answer without TLS is taken for a record of an unknown version.
+  // A plaintext response looks like a TLS record with an unknown version.
   if (code === 'ERR_SSL_WRONG_VERSION_NUMBER' || code === 'ERR_SSL_PACKET_LENGTH_TOO_LONG') {
     return 'this port has no TLS: use host:port instead of https://host:port'
   }
   return undefined
 }
 
-/** The options on which both sides of TLS agree. */
+/** TLS options shared by clients and servers. */
 export const PROTOCOL: Readonly<SecureContextOptions> = Object.freeze({
   minVersion: 'TLSv1.2',
-  // With the default list of OpenSSL 3.0, each side of a handshake takes 3 ms more, for groups that nobody uses.
+  // With OpenSSL 3.0's default list, each side of a handshake spends an extra 3 ms on groups that are never used.
   ecdhCurve: 'X25519:P-256:P-384',
 } as const)

@@ -1,15 +1,19 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { encodingOf } from '../../text.ts'
 
-// PEM files as people save and join them. Where OpenSSL does not understand a block, it ignores the rest of the file without a word, for
-// example if there is no line break between two blocks. So it is given only what was read here.
+// Parses PEM files the way people actually save and concatenate them. When OpenSSL cannot parse a block, for example
+// because there is no line break between two blocks, it silently ignores the rest of the file. So it is only given
+// what has been parsed here.
 
-/** The text of a file. Lists of authorities have comments in many encodings, which do no harm. */
+/** Decodes a file as text. CA bundles contain comments in many encodings, which are harmless. */
 export function textOf(bytes: Uint8Array): string {
   return new TextDecoder(encodingOf(bytes)).decode(bytes)
 }
 
-/** The blocks with a label, such as `X509 CRL`, each as OpenSSL writes it. Throws an Error if there is none, or one without its end. */
+/**
+ * Returns the blocks with a label, such as `X509 CRL`, normalized to OpenSSL's format. Throws if there are none, or
+ * if one is unterminated.
+ */
 export function blocksIn(pem: string, label: string): readonly string[] {
   const [begin, end] = [`-----BEGIN ${label}-----`, `-----END ${label}-----`]
   const [, ...parts] = pem.split(begin)
@@ -22,9 +26,9 @@ export function blocksIn(pem: string, label: string): readonly string[] {
   })
 }
 
-/** All certificates. Throws an Error if there is none, or if one is wrong. */
+/** Returns all certificates. Throws if there are none, or if one is invalid. */
 export function certificatesIn(pem: string): readonly X509Certificate[] {
-  // OpenSSL has other labels for them, too.
+  // OpenSSL also uses other labels for certificates.
   const plain = pem.replaceAll(
     /-----(BEGIN|END) (?:TRUSTED|X509) CERTIFICATE-----/g,
     '-----$1 CERTIFICATE-----',
@@ -39,7 +43,10 @@ export function certificatesIn(pem: string): readonly X509Certificate[] {
   })
 }
 
-/** The private key, also beside certificates. Throws an Error if there is none, or if it has a password. */
+/**
+ * Returns the private key, even if the file also has certificates. Throws if there is none, or if it is
+ * password-protected.
+ */
 export function privateKeyIn(pem: string): string {
   const key = pem.slice(Math.max(0, pem.search(/-----BEGIN [A-Z ]*PRIVATE KEY-----/)))
   return createPrivateKey(key).export({ type: 'pkcs8', format: 'pem' }).toString()

@@ -2,18 +2,19 @@ import type { X509Certificate } from 'node:crypto'
 import { blocksIn } from './pem.ts'
 
 /**
- * An authority's list of the certificates that it has revoked (RFC 5280, section 5). OpenSSL checks each handshake against it. But Node
- * does not show its content. That is needed to find the open connections of revoked certificates, and to warn before the list expires.
+ * A certificate revocation list (RFC 5280, section 5). OpenSSL checks every handshake against it, but Node does not
+ * expose its contents, which are needed to find open connections with revoked certificates and to warn before the
+ * list expires.
  */
 export class RevocationList {
   readonly pem: string
-  /** The time at which it was made, and that at which it expires, in milliseconds since 1970. */
+  /** When the list was issued and when it expires, in milliseconds since the epoch. */
   readonly madeAt: number
   readonly expiresAt: number
   readonly #issuer: Buffer
   readonly #serialNumbers: ReadonlySet<string>
 
-  /** Throws an Error if it is not a list in PEM form. */
+  /** Throws if `pem` is not a revocation list in PEM format. */
   constructor(pem: string) {
     this.pem = pem
     const [, ...signed] = fieldsOf(Buffer.from(pem.replaceAll(/-----.*?-----/g, ''), 'base64'), INTEGER)
@@ -32,12 +33,12 @@ export class RevocationList {
     )
   }
 
-  /** Reads all lists of a file. Throws an Error if there is none, or if one is wrong. */
+  /** Parses all lists in a file. Throws if there are none, or if one is invalid. */
   static allIn(pem: string): readonly RevocationList[] {
     return blocksIn(pem, 'X509 CRL').map((block) => new RevocationList(block))
   }
 
-  /** True if this authority has made the list. */
+  /** True if the list was issued by this authority. */
   isOf({ raw }: Pick<X509Certificate, 'raw'>): boolean {
     const [, , , , subject] = fieldsOf(raw, VERSION)
     return subject!.whole.equals(this.#issuer)
@@ -56,18 +57,18 @@ const SEQUENCE = 0x30
 const INTEGER = 0x02
 const UTC_TIME = 0x17
 const GENERALIZED_TIME = 0x18
-/** The tag of a certificate's version. That of a list is a plain integer. */
+/** The tag of a certificate's version. A revocation list's version is a plain integer. */
 const VERSION = 0xa0
 
-/** A value in DER (ITU-T X.690). */
+/** A DER value (ITU-T X.690). */
 interface Value {
   readonly tag: number
   readonly content: Buffer
-  /** The value with its tag and length. */
+  /** The value including its tag and length. */
   readonly whole: Buffer
 }
 
-/** The signed fields of a certificate or a list, without the version. Old ones have none. */
+/** The signed fields of a certificate or revocation list, excluding the version, which older formats omit. */
 function fieldsOf(der: Buffer, version: number): readonly Value[] {
   const [whole] = valuesIn(der)
   const [signed] = valuesIn(whole?.content ?? der)
@@ -93,7 +94,7 @@ function valuesIn(der: Buffer): readonly Value[] {
   return values
 }
 
-/** Reads `YYMMDDhhmmssZ`, or the same with four digits for the year (RFC 5280, section 4.1.2.5). */
+/** Parses `YYMMDDhhmmssZ`, or the same with a four-digit year (RFC 5280, section 4.1.2.5). */
 function timeOf({ tag, content }: Value): number {
   const text = content.toString('latin1')
   const full = tag === UTC_TIME ? `${Number(text.slice(0, 2)) < 50 ? 20 : 19}${text}` : text
