@@ -3,13 +3,13 @@ import { TlsAcceptor, type Wanted } from '../rpc/tls/accepting.ts'
 import type { CertificateStatus } from '../wire/cluster.ts'
 import { Credentials, type CertificateFiles, type CredentialsParts } from '../rpc/tls/credentials.ts'
 
-/** The certificates of a port, and its part of TLS. */
+/** A port's certificates and its TLS acceptor. */
 interface SecurePort {
   readonly credentials: Credentials
   readonly acceptor: TlsAcceptor
 }
 
-/** TLS of a node's two ports. A port without certificates has none. */
+/** The TLS setup of a node's two ports. Undefined for a port without certificates. */
 export class NodeCertificates {
   readonly clients: SecurePort | undefined
   readonly nodes: SecurePort | undefined
@@ -19,7 +19,7 @@ export class NodeCertificates {
     this.nodes = nodes
   }
 
-  /** Reads the certificates. Throws ConfigurationError if they are wrong. */
+  /** Loads the certificates. Throws ConfigurationError if they are invalid. */
   static async load(config: NodeConfig, parts: CredentialsParts): Promise<NodeCertificates> {
     const wanted = config.tlsCa === undefined ? 'none' : config.tlsClientAuth ? 'required' : 'optional'
     const port = async (
@@ -59,7 +59,7 @@ export class NodeCertificates {
     }))
   }
 
-  /** Stops looking for new certificates. */
+  /** Stops polling for new certificates. */
   close(): void {
     for (const [, { credentials }] of this.#all) credentials.close()
   }
@@ -74,8 +74,8 @@ export class NodeCertificates {
 }
 
 /**
- * The certificates with which a node calls the port for clients of another node: those of its own port for clients. Undefined if
- * that has no TLS. Throws ConfigurationError if they are wrong.
+ * The certificates that a node uses to call another node's client port: those of its own client port. Undefined if
+ * that port has no TLS. Throws ConfigurationError if they are invalid.
  */
 export function credentialsToJoin(
   { tlsCert: cert, tlsKey: key, tlsCa: ca, tlsCrl: crl }: NodeConfig,
@@ -85,7 +85,7 @@ export function credentialsToJoin(
   return Credentials.load({ flags: '--tls', cert, key, ca, crl }, parts)
 }
 
-/** A node of a cluster of several shows its certificate also as a client. */
+/** In a multi-node cluster, a node also presents its certificate as a client. */
 function peerUses({ peers, join }: NodeConfig): CertificateFiles['uses'] {
   return peers.size > 1 || join !== undefined ? ['server', 'client'] : ['server']
 }

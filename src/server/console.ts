@@ -3,8 +3,8 @@ import type { ConsoleParts } from '../console/method.ts'
 import type { PlainRequest, PlainResponse } from '../rpc/plain-request.ts'
 
 /**
- * Returns a handler that answers requests for the console, and returns false for others. The console's code is loaded with the
- * first of them, so it costs nothing on a node that nobody looks at.
+ * Returns a handler that serves console requests and returns false for all others. The console's code is loaded on
+ * the first such request, so it costs nothing until it is used.
  */
 export function lazyConsole(
   parts: ConsoleParts,

@@ -3,7 +3,7 @@ import { parseAddress } from '../config/address.ts'
 import type { NodeConfig } from '../config/config.ts'
 import type { PlainHandler, PlainRequest } from '../rpc/plain-request.ts'
 
-/** The headers and methods that pages of an allowed origin may send: the same as with etcd. */
+/** The methods and headers that an allowed origin may use: the same as in etcd. */
 const ALLOWED = Object.freeze({
   'Access-Control-Allow-Methods': 'GET, HEAD, POST, OPTIONS',
   'Access-Control-Allow-Headers': 'accept, content-type, authorization',
@@ -12,9 +12,10 @@ const ALLOWED = Object.freeze({
 const REFUSAL = 'Origin not allowed. Add it to --cors to allow requests from this web page.\n'
 
 /**
- * Keeps websites away from the store. A browser sends a form, or a POST of plain text, to any address without asking there
- * first. So a page that somebody visits could write to a node on that person's machine, even though it cannot read the answer.
- * Requests of pages are therefore refused, unless `cors` has their origin, or they come from the node's own console.
+ * Protects the store from cross-site requests. A browser sends a form or a plain-text POST to any address without a
+ * preflight, so a website could write to a node on a visitor's machine, even though it cannot read the response.
+ * Requests from web pages are therefore refused unless their origin is in `cors` or they come from the node's own
+ * console.
  */
 export function guardOrigins(
   { cors, advertise }: Pick<NodeConfig, 'cors' | 'advertise'>,
@@ -42,8 +43,9 @@ export function guardOrigins(
 }
 
 /**
- * True if the node's own page calls the console's API. It is not enough that the origin is the host: a website can point its own name
- * at the node's address (DNS rebinding). So the host must also be one that no stranger controls.
+ * True if the node's own console is calling its API. A matching origin and host is not enough, because a website can
+ * point its own name at the node's address (DNS rebinding). The host must also be one that an attacker cannot
+ * control.
  */
 function isFromConsole({ url, headers: { origin, host = '' } }: PlainRequest, advertised: string): boolean {
   if (!url?.startsWith('/console/') || (origin !== `http://${host}` && origin !== `https://${host}`))
@@ -53,8 +55,8 @@ function isFromConsole({ url, headers: { origin, host = '' } }: PlainRequest, ad
 }
 
 /**
- * True for a request without an origin that a page has caused and that may change something. Some browsers leave the origin
- * out, for example in reports. Links to pages such as /metrics work.
+ * True for a potentially state-changing request that a web page sent without an origin. Some browsers omit the
+ * origin, for example in reports. Links to pages such as /metrics still work.
  */
 function isFromPage({ method, headers }: PlainRequest): boolean {
   const site = headers['sec-fetch-site']

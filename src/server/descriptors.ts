@@ -15,14 +15,14 @@ import descriptor, {
 } from 'protobufjs/ext/descriptor/index.js'
 import { PROTOS } from '../wire/proto.ts'
 
-/** The .proto files of the services for clients. Those that they import belong to them. */
+/** The .proto files of the client-facing services. Their imports are included too. */
 const FILES = [
   ...['balsa/v1/kv.proto', 'balsa/v1/cluster.proto'],
   ...['etcd/rpc.proto', 'etcd/lock.proto', 'etcd/election.proto'],
   healthProto,
 ]
 
-/** The name by which others import the file of the health service. */
+/** The import name of the health service's file. */
 const HEALTH_NAME = 'grpc/health/v1/health.proto'
 
 /** A .proto file as a `FileDescriptorProto`. */
@@ -33,17 +33,17 @@ interface DescribedFile {
 }
 
 /**
- * The .proto files of the services for clients, as protobuf describes them. The descriptors of protobufjs itself cannot be
- * used: they have no imports, and wrong ranges of reserved numbers.
+ * Descriptors for the .proto files of the client-facing services. The descriptors that protobufjs generates are
+ * unusable: they lack imports, and their reserved ranges are wrong.
  */
 export class DescribedFiles {
   /** The full names of the services. */
   readonly services: readonly string[]
   readonly #files = new Map<string, DescribedFile>()
-  /** The names of the files, by the full names of what is in them. */
+  /** Maps each fully qualified symbol to the name of its file. */
   readonly #symbols = new Map<string, string>()
 
-  /** Reads the files, each in a turn of the event loop of its own. */
+  /** Loads the files, each in a separate turn of the event loop. */
   static async load(): Promise<DescribedFiles> {
     const root = new protobuf.Root()
     root.resolvePath = (_origin, target) => (isAbsolute(target) ? target : join(PROTOS, target))
@@ -68,23 +68,27 @@ export class DescribedFiles {
     this.services = services.sort()
   }
 
-  /** The file with this name, and then all that it needs. Undefined if there is none. */
+  /** The named file, followed by its transitive imports. Undefined if there is no such file. */
   file(name: string): readonly Uint8Array[] | undefined {
     if (!this.#files.has(name)) return undefined
-    // A set also loops over what is added meanwhile.
+    // Iterating over a Set also visits items added during the loop.
     const names = new Set([name])
     for (const each of names) for (const needed of this.#files.get(each)!.imports) names.add(needed)
     return [...names].map((each) => this.#files.get(each)!.bytes)
   }
 
-  /** The same for the file with a service, a method, a message, a field or an enum. @param symbol its full name */
+  /**
+   * Like `file`, for the file that defines a service, method, message, field or enum.
+   *
+   * @param symbol its fully qualified name
+   */
   fileWith(symbol: string): readonly Uint8Array[] | undefined {
     const name = this.#symbols.get(withoutDot(symbol))
     return name === undefined ? undefined : this.file(name)
   }
 }
 
-/** The services, messages and enums that are not in others. */
+/** The top-level services, messages and enums. */
 function contentsOf(namespace: Namespace): ReflectionObject[] {
   return namespace.nestedArray.flatMap((each) => {
     const isPackage = each.constructor === protobuf.Namespace
@@ -109,7 +113,7 @@ function symbolsOf(object: ReflectionObject): string[] {
   if (object instanceof protobuf.Service) inside.push(...object.methodsArray)
   const names = [withoutDot(object.fullName), ...inside.flatMap(symbolsOf)]
   if (!(object instanceof protobuf.Enum)) return names
-  // Its values belong to what the enum is in, as in C++.
+  // Enum values belong to the enclosing scope, as in C++.
   const scope = withoutDot(object.parent!.fullName)
   return [...names, ...Object.keys(object.values).map((value) => `${scope}.${value}`)]
 }
@@ -131,7 +135,7 @@ function describe(name: string, objects: readonly ReflectionObject[]): Described
   return { bytes: descriptor.FileDescriptorProto.encode(file).finish(), imports }
 }
 
-/** The messages and enums that a message or a service names. */
+/** The messages and enums that a message or service references. */
 function typesIn(object: protobuf.Type | protobuf.Service): ReflectionObject[] {
   if (object instanceof protobuf.Service) {
     return object.methodsArray.flatMap(({ resolvedRequestType, resolvedResponseType }) => [
@@ -146,7 +150,7 @@ function typesIn(object: protobuf.Type | protobuf.Service): ReflectionObject[] {
 const REPEATED = 3
 const SINGLE = 1
 
-/** The numbers of the types (`FieldDescriptorProto.Type`). */
+/** The values of `FieldDescriptorProto.Type`. */
 const TYPES: Readonly<Record<string, number>> = {
   double: 1,
   float: 2,
@@ -169,7 +173,7 @@ const TYPES: Readonly<Record<string, number>> = {
 
 function describeMessage(type: protobuf.Type): IDescriptorProto {
   const isOptional = (oneof: OneOf): boolean => isProto3Optional(oneof.fieldsArray[0]!)
-  // The oneofs that only stand for an optional field have to be the last ones.
+  // Synthetic oneofs, which only wrap an optional field, must come last.
   const oneofs = [...type.oneofsArray].sort(
     (one, other) => Number(isOptional(one)) - Number(isOptional(other)),
   )
@@ -184,7 +188,7 @@ function describeMessage(type: protobuf.Type): IDescriptorProto {
     ],
     enumType: type.nestedArray.filter((each) => each instanceof protobuf.Enum).map(describeEnum),
     oneofDecl: oneofs.map(({ name }) => ({ name })),
-    // protobufjs has the last number of a range, and protobuf the one after it.
+    // The end of a range is inclusive in protobufjs, but exclusive in protobuf.
     reservedRange: reserved.flatMap((each) =>
       typeof each === 'string' ? [] : { start: each[0]!, end: each[1]! + 1 },
     ),
@@ -222,7 +226,7 @@ function describeType(name: string, resolved: protobuf.Type | Enum | null): IFie
   return { type: TYPES[type]!, typeName: resolved.fullName }
 }
 
-/** A map is a list of messages with a key and a value. */
+/** A map is encoded as a list of key-value messages. */
 function describeEntry(map: protobuf.MapField): IDescriptorProto {
   const key = { name: 'key', number: 1, label: SINGLE, ...describeType(map.keyType, null) }
   const value = { name: 'value', number: 2, label: SINGLE, ...describeType(map.type, map.resolvedType) }

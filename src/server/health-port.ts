@@ -3,19 +3,19 @@ import type { Logger } from 'pino'
 import { answerPages, newPageServer, type PageSources } from './pages.ts'
 import { listenOn } from './ports.ts'
 
-/** Probes and Prometheus need a few. */
+/** Probes and Prometheus need only a few. */
 const MOST_CONNECTIONS = 100
 
-/** The port for those that have no certificate, once it listens. */
+/** A listening port for health checks and metrics that requires no certificate. */
 export interface HealthPort {
-  /** The address that was bound, `host:port`. */
+  /** The bound address, as `host:port`. */
   readonly address: string
   close(): void
 }
 
 /**
- * Answers probes and Prometheus without TLS at an address of their own. Throws ConfigurationError or NotReadyError if it cannot listen
- * there.
+ * Serves probes and Prometheus on a separate address, without TLS. Throws ConfigurationError or NotReadyError if it
+ * cannot listen there.
  */
 export async function openHealthPort(
   address: string,
@@ -29,7 +29,7 @@ export async function openHealthPort(
     new Promise((resolve, reject) => {
       server.once('error', reject).listen({ host, port }, () => {
         server.off('error', reject)
-        // The process has no file descriptor left. Without a listener, the error would end it.
+        // The process is out of file descriptors. Without a listener, the error would crash it.
         server.on('error', (error) => logger.warn(`cannot accept a health check connection: ${error.message}`))
         resolve((server.address() as AddressInfo).port)
       })

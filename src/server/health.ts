@@ -5,21 +5,21 @@ import type { ReplicaView } from '../replica/replica.ts'
 import type { Server } from '../rpc/server.ts'
 import { noLeaderInWords } from '../services/cluster-service.ts'
 
-/** While a node replays its log or catches up, it checks at this interval whether it has finished, in milliseconds. */
+/** How often to check whether a node has finished replaying its log or catching up, in milliseconds. */
 const REPLAY_POLL_MS = 100
 
-/** One of the conditions that must hold, and its state in words. */
+/** A condition that must hold, with a description of its state. */
 export interface HealthCheck {
   readonly name: string
-  /** The name of the check of etcd that says the same. */
+  /** The name of the equivalent check in etcd. */
   readonly etcdName?: string
   readonly passed: boolean
   readonly words: string
 }
 
 /**
- * Whether a node lives, and whether it can serve linearizable requests. The gRPC health service and the pages /livez and
- * /readyz say the same, because both ask here.
+ * Reports whether a node is alive, and whether it can serve linearizable requests. Backs the gRPC health service as
+ * well as /livez and /readyz, so they always agree.
  */
 export class NodeHealth {
   readonly #view: () => ReplicaView
@@ -34,14 +34,14 @@ export class NodeHealth {
     this.#clock = clock
   }
 
-  /** The checks of liveness. If one fails, only a new process can help. */
+  /** The liveness checks. If one fails, only a restart helps. */
   live(): readonly HealthCheck[] {
     const stopped = this.#stage === 'stopped'
     const words = stopped ? 'stopped' : 'running'
     return [{ name: 'node', etcdName: 'serializable_read', passed: !stopped, words }]
   }
 
-  /** The checks of readiness. If one fails, clients should use another node, and a restart does not help. */
+  /** The readiness checks. If one fails, clients should use another node; a restart does not help. */
   ready(): readonly HealthCheck[] {
     const { leader, id, peers, term, toReplay, notServing } = this.#view()
     const runs = this.#stage === 'running'
@@ -70,19 +70,19 @@ export class NodeHealth {
     return this.ready().every(({ passed }) => passed)
   }
 
-  /** The node begins to stop. It is alive until `stopped` is called. */
+  /** Marks the node as stopping. It counts as alive until `stopped` is called. */
   stopping(): void {
     this.#stage = 'stopping'
     this.changed()
   }
 
-  /** The node takes no part any more. */
+  /** Marks the node as no longer participating in the cluster. */
   stopped(): void {
     this.#stage = 'stopped'
     this.changed()
   }
 
-  /** Something may have changed: notifies the clients that watch the gRPC health service. */
+  /** Re-evaluates the checks, and notifies clients that watch the gRPC health service of any change. */
   changed(): void {
     this.#tell('', this.#stage !== 'stopped')
     this.#tell('balsa.v1.Kv', this.isReady)
@@ -96,7 +96,7 @@ export class NodeHealth {
     })
   }
 
-  /** Adds the gRPC health service. It looks again before each answer. */
+  /** Adds the gRPC health service. The checks are re-evaluated before each response. */
   addTo(server: Server): void {
     const addService = (
       definition: ServiceDefinition,
@@ -111,7 +111,7 @@ export class NodeHealth {
       })
       server.addService(definition, Object.fromEntries(methods) as UntypedServiceImplementation)
     }
-    // It calls nothing but `addService`.
+    // `addToServer` only calls `addService`.
     this.#service.addToServer({ addService })
   }
 

@@ -11,15 +11,15 @@ import type { ArchiveStatus } from '../wire/archive.ts'
 import type { CertificateStatus } from '../wire/cluster.ts'
 import type { FollowStatus } from '../wire/follow.ts'
 
-/** The interval at which the delay of the event loop is measured, in milliseconds. Each time wakes an idle process. */
+/** The sampling interval for event loop delay, in milliseconds. Each sample wakes an idle process. */
 const MEASURE_MS = 100
 
-/** Reads the node. The delay of the event loop comes from here. */
+/** Reads the node's state. `NodeMetrics` adds the event loop delay. */
 export type ReadNode = () => Promise<Omit<Reading, 'eventLoopDelay'>>
 
 type Labels = Readonly<Record<string, string>>
 
-/** The metrics of one node in the text format of Prometheus. Nothing is global: a process may have several nodes. */
+/** One node's metrics in the Prometheus text format. Nothing is global, because a process may run several nodes. */
 export class NodeMetrics {
   readonly #read: ReadNode
   readonly #registry = new Registry()
@@ -45,8 +45,8 @@ export class NodeMetrics {
   }
 
   /**
-   * The metric classes of prom-client do not fit: a gauge without a value reports 0, and a histogram cannot be given counts.
-   * The registry only calls `get`.
+   * The metric classes of prom-client are unsuitable: a gauge without a value reports 0, and a histogram cannot be
+   * given bucket counts. The registry only calls `get`.
    */
   #register(metric: NumberMetric | HistogramMetric): void {
     const { name, help, type } = metric
@@ -92,7 +92,7 @@ function labelled(names: readonly string[], values: readonly string[]): Labels {
   return Object.fromEntries(names.map((name, i) => [name, values[i]!]))
 }
 
-/** The samples of a histogram: each class counts everything up to its bound. */
+/** The samples of a histogram. Buckets are cumulative. */
 function samplesOf(name: string, { counts, sumMs }: Durations, labels: Labels): object[] {
   let count = 0
   const buckets = [...DURATION_BOUNDS_MS, Infinity].map((bound, i) => {
@@ -107,7 +107,7 @@ function samplesOf(name: string, { counts, sumMs }: Durations, labels: Labels): 
   ]
 }
 
-/** The state of a node at the moment of a scrape. */
+/** The state of a node at the time of a scrape. */
 export interface Reading {
   readonly version: string
   readonly buildCommit?: string | undefined
@@ -116,11 +116,11 @@ export interface Reading {
   readonly follow: FollowStatus | null
   readonly replica: Replica
   readonly meter: RequestMeter
-  /** Made once for all metrics, because it takes a while. */
+  /** Computed once for all metrics, because it is expensive. */
   readonly view: ReplicaView
-  /** Undefined if the disk does not answer in time. */
+  /** Undefined if the disk does not respond in time. */
   readonly disk: DiskStatus | undefined
-  /** Damage, or a difference between the nodes, in words; undefined if there is none. */
+  /** Describes damaged data or divergence between nodes; undefined if there is none. */
   readonly alarm: string | undefined
   readonly connections: Readonly<Record<'clients' | 'nodes', Pick<OpenConnections, 'count' | 'refused'>>>
   /** Undefined if nothing was measured since the last reading. */
@@ -129,14 +129,14 @@ export interface Reading {
   readonly certificates: readonly CertificateStatus[]
 }
 
-/** The time that work had to wait for the event loop since the last reading, in seconds. */
+/** How long work waited for the event loop since the last reading, in seconds. */
 export interface EventLoopDelay {
   readonly median: number
   readonly p99: number
   readonly longest: number
 }
 
-/** A value, and the values of its labels in their order. */
+/** A value, followed by its label values in order. */
 type Labelled<Value> = readonly [value: Value, ...labels: readonly string[]]
 
 interface Described {
@@ -145,7 +145,7 @@ interface Described {
   readonly labels?: readonly string[]
 }
 
-/** A number that is read at each scrape. Undefined: the node does not know it now. */
+/** A number that is read on each scrape. `read` returns undefined if it is currently unknown. */
 export interface NumberMetric extends Described {
   readonly type: 'counter' | 'gauge'
   readonly read: (node: Reading) => number | undefined | readonly Labelled<number>[]
@@ -162,8 +162,9 @@ const ROLES = ['leader', 'follower', 'candidate'] as const
 const SECONDS_IN_MS = 1 / 1000
 
 /**
- * All metrics of a node. To add one, add it here and to the table in docs/metrics.md, which a test compares with this
- * list. `replica` and its `view` have most values; give any other one a place in `Reading`, and fill it in node.ts.
+ * All metrics of a node. To add one, list it here and in the table in docs/metrics.md, which a test compares with
+ * this list. Most values come from `replica` and its `view`; for any other, add a field to `Reading` and set it in
+ * node.ts.
  */
 export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freeze([
   // ---- the node ----
@@ -481,13 +482,14 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     name: 'balsa_follow_lag_seconds',
     type: 'gauge',
     help: 'Upper bound on the lag of a standby (leader only)',
-    // Until the source responds, the lag counts from the election. That says nothing, unless it is already too long.
+    // Until the source responds, the lag is measured from the election, which is meaningless unless it is already too
+    // high.
     read: ({ follow }) =>
       follow && (follow.sourceRevision > 0 || isStandbyLate(follow))
         ? follow.lagMs * SECONDS_IN_MS
         : undefined,
   },
-  // ---- the process, with the usual names of Node.js programs ----
+  // ---- the process, using the conventional Node.js metric names ----
   {
     name: 'nodejs_eventloop_lag_p50_seconds',
     type: 'gauge',

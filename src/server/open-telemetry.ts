@@ -22,21 +22,27 @@ export const EXPORTERS = Object.freeze({
   grpc: () => import('@opentelemetry/exporter-trace-otlp-grpc'),
 })
 
-/** A node that stops waits this long for the collector to take the last spans, in milliseconds. */
+/** How long a stopping node waits for the collector to accept the last spans, in milliseconds. */
 const FLUSH_MS = 2000
 
-/** The shortest time between two warnings about the collector, in milliseconds. */
+/** The minimum time between warnings about the collector, in milliseconds. */
 const WARN_EVERY_MS = 60_000
 
-/** The most requests that are traced in a second. The spans of a burst would otherwise hold up the heartbeats. */
+/** The maximum number of requests traced per second. The spans of a burst would otherwise delay heartbeats. */
 const MOST_TRACED = 50
 
-/** Records spans with OpenTelemetry's SDK. It registers nothing globally, because the process may be somebody else's program. */
+/**
+ * Records spans with the OpenTelemetry SDK. Registers nothing globally, because the node may be embedded in another
+ * program.
+ */
 export class OpenTelemetryTracer implements Tracer {
   readonly #provider: BasicTracerProvider
   readonly #tracer: otel.Tracer
   readonly #propagator = new W3CTraceContextPropagator()
-  /** The requests traced in this second. Those with a context count apart, so that the others cannot crowd them out. */
+  /**
+   * Requests traced in the current second. Those with a trace context are counted separately, so that others cannot
+   * crowd them out.
+   */
   #traced = { second: 0, roots: 0, children: 0 }
 
   constructor(exporter: SpanExporter, { id, version }: { id: string; version: string }, logger: Logger) {
@@ -79,13 +85,13 @@ export class OpenTelemetryTracer implements Tracer {
     }
   }
 
-  /** A failure of the last export has been logged already. */
+  /** Never rejects: a failure of the last export has already been logged. */
   close(): Promise<void> {
     return atMost(systemClock({ keepAlive: true }), FLUSH_MS, this.#provider.shutdown()).catch(() => {})
   }
 }
 
-/** Logs failed exports, which the SDK keeps to itself. */
+/** Logs failed exports, which the SDK would swallow. */
 function withWarnings(exporter: SpanExporter, logger: Logger): SpanExporter {
   const mayWarn = throttle(systemClock(), WARN_EVERY_MS)
   return {

@@ -7,8 +7,9 @@ import { ConfigurationError } from '../errors.ts'
 import { IDENTITY_FILE } from '../storage/identity.ts'
 
 /**
- * Refuses paths that were written for a shell, such as `"/data"` and `~/balsa`, before a directory of that name is made. Those that have
- * worked go on to: returns a warning for each. Throws ConfigurationError.
+ * Refuses paths that rely on shell expansion, such as `"/data"` and `~/balsa`, before a directory with that literal
+ * name is created. Paths that are already in use keep working, and a warning is returned for each. Throws
+ * ConfigurationError.
  */
 export function checkPaths(config: NodeConfig): string[] {
   const warnings: string[] = []

@@ -7,19 +7,20 @@ import type { AcceptedConnection } from '../rpc/open-connections.ts'
 import type { CallStatus } from '../rpc/trailers.ts'
 
 /**
- * Admits only peers to the port for nodes. A peer is recognized by its incarnation. That prevents mistakes, but does
- * not keep out an attacker who can read the network traffic. With TLS, its certificate must name it, too.
+ * Admits only peers to the peer port. A peer is recognized by its incarnation, which prevents mistakes but does not
+ * stop an attacker who can read the network traffic. With TLS, its certificate must also name it.
  */
 export class PeersOnly {
   readonly #directory: Pick<DataDirectory, 'peerIncarnations'>
   readonly #clientAddress: string
   readonly #greeted: ReadonlySet<string>
-  /** The node header that the other side of each connection has sent. */
+  /** The node header received on each connection. */
   readonly #marks = new WeakMap<AcceptedConnection, string>()
 
   /**
    * @param clientAddress the address at which clients reach this node
-   * @param greeted the paths of streams that begin with a Hello. They are admitted or refused by that, not here.
+   * @param helloPaths the paths of streams that start with a Hello. The handshake admits or refuses those, not this
+   *   class.
    */
   constructor(
     directory: Pick<DataDirectory, 'peerIncarnations'>,
@@ -37,7 +38,7 @@ export class PeersOnly {
     return mark !== undefined && this.#isKnown(mark, connection)
   }
 
-  /** The refusal of a call; undefined if the call is allowed. */
+  /** Returns the status to refuse a call with, or undefined if the call is allowed. */
   refusalOf(headers: Headers, connection: AcceptedConnection): CallStatus | undefined {
     const mark = headers.get(NODE_HEADER)
     if (mark !== undefined) this.#marks.set(connection, mark)

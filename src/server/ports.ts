@@ -16,18 +16,21 @@ import { statusMethod } from '../wire/services.ts'
 import { NodeCertificates } from './certificates.ts'
 import { newPageServer } from './pages.ts'
 
-/** A unary message may exceed the largest request by this many bytes: for headers, and for fields of newer versions. */
+/**
+ * A unary message may exceed the request size limit by this many bytes, to allow for headers and fields from newer
+ * versions.
+ */
 const MESSAGE_OVERHEAD_BYTES = 1024 * 1024
 
-/** A client may send this many bytes before this node has read them. */
+/** The flow-control window: how many bytes a client may send before this node has read them. */
 const CLIENT_WINDOW_BYTES = 1024 * 1024
 
-/** The interval at which clients are pinged, in milliseconds. Some vanish without closing their connection. */
+/** How often clients are pinged, in milliseconds. Some vanish without closing their connection. */
 const CLIENT_KEEPALIVE_MS = 30_000
-/** A client that has not answered a ping for this long is gone, in milliseconds. */
+/** A client that does not respond to a ping within this time is considered gone, in milliseconds. */
 const CLIENT_SILENCE_MS = 20_000
 
-/** Answered even with too many clients. Otherwise a full node would look dead, and would be restarted. */
+/** Served even above the connection limit. Otherwise a full node would look dead and be restarted. */
 const ALWAYS_ANSWERED: ReadonlySet<string> = new Set(['/grpc.health.v1.Health/Check', statusMethod.path])
 
 /** A port, with its server and its connections. */
@@ -36,26 +39,27 @@ export interface Port {
   readonly connections: OpenConnections
 }
 
-/** The port for clients, once it listens. */
+/** The client port, once it is listening. */
 export interface ClientPort extends Port {
-  /** The address that was bound, `host:port`. */
+  /** The bound address, as `host:port`. */
   readonly address: string
-  /** TLS of both ports. */
+  /** The TLS setup of both ports. */
   readonly certificates: NodeCertificates
-  /** Answers what is not gRPC on this port. */
+  /** Serves non-gRPC requests on this port. */
   readonly pages: HttpServer
   readonly turns: Turns
-  /** Counts the unread answers on both ports. */
+  /** Tracks unread responses on both ports. */
   readonly backlog: NodeBacklog
-  /** Closes it at once, before there is a node behind it. */
+  /** Closes the port immediately. For use before a node is attached to it. */
   close(): void
 }
 
 /**
- * Listens for clients. Handlers have to be added right away: in the same turn of the event loop in which this resolves.
+ * Listens for clients. Handlers must be added in the same turn of the event loop in which this resolves.
  *
  * @param peers the number of other nodes
- * @throws ConfigurationError if the certificates or the address cannot be used, NotReadyError if the address has not come
+ * @throws ConfigurationError if the certificates or the address cannot be used, NotReadyError if the address does not
+ *   become available
  */
 export async function openClientPort(config: NodeConfig, logger: Logger, peers: number): Promise<ClientPort> {
   const clock = systemClock()
@@ -97,7 +101,7 @@ export async function openClientPort(config: NodeConfig, logger: Logger, peers: 
   }
 }
 
-/** The port for nodes. It does not listen yet. Its requests are those that other nodes forward. */
+/** Creates the peer port, which is not listening yet. Its requests are those that other nodes forward. */
 export function newPeerPort(
   { electionMs }: NodeConfig,
   logger: Logger,
@@ -120,7 +124,9 @@ export function newPeerPort(
   return { server, connections }
 }
 
-/** The files that a node itself needs under load: for its log, its state, a snapshot in transfer, and Node.js. */
+/**
+ * The file descriptors that a node needs under load: for its log, its state, a snapshot transfer, and Node.js itself.
+ */
 const OWN_FILES = 64
 
 /** The connections for each peer: for messages, for forwarded requests in both directions, and for snapshots. */
@@ -129,15 +135,18 @@ const FILES_PER_PEER = 8
 /** The share of the process's open files that LevelDB may use for its tables. */
 const SHARE_OF_TABLES = 0.2
 
-/** The most connections on the port for nodes that are not yet known to come from a peer. */
+/** The maximum number of peer port connections not yet known to come from a peer. */
 const STRANGERS = 16
 
-/** The most client connections beyond the limit. They stay open for a moment, so that the clients get a refusal. */
+/**
+ * The maximum number of client connections beyond the limit. They stay open briefly, so that clients receive the
+ * refusal.
+ */
 const MOST_SPARE = 256
 
 /**
- * The most files and sockets that this process may have open; Infinity if the system does not say. Node.js raises the
- * soft limit to the hard limit when it starts.
+ * The maximum number of files and sockets this process may have open; Infinity if unknown. Node.js raises the soft
+ * limit to the hard limit at startup.
  */
 function openFilesLimit(): number {
   try {
@@ -151,8 +160,8 @@ function openFilesLimit(): number {
 /**
  * The rules for client connections. They leave enough file descriptors for the log, the state and the peers.
  *
- * @param wanted the limit that was configured with `--max-connections`
- * @param openFiles the most files that the process may have open
+ * @param configured the value of `--max-connections`
+ * @param openFiles the process's open file limit
  * @param peers the number of other nodes
  */
 export function rulesForClients(wanted: number, openFiles: number, peers: number): ConnectionRules {
@@ -164,7 +173,7 @@ export function rulesForClients(wanted: number, openFiles: number, peers: number
   return { most, spare: Math.floor(Math.min(free - most, MOST_SPARE)), refusal }
 }
 
-/** The rules for the port for nodes. Peers can always connect. */
+/** The rules for the peer port. Peers can always connect. */
 function rulesForPeers(peersOnly: PeersOnly): ConnectionRules {
   return {
     most: 0,
@@ -174,12 +183,15 @@ function rulesForPeers(peersOnly: PeersOnly): ConnectionRules {
   }
 }
 
-/** A machine may get its addresses and its name server only after the node has started. It waits this long, in milliseconds. */
+/**
+ * How long to wait for an address, in milliseconds. A machine's addresses and DNS may come up only after the node has
+ * started.
+ */
 const PATIENCE_MS = 30_000
-/** The pause between two attempts, in milliseconds. */
+/** The delay between attempts, in milliseconds. */
 const PAUSE_MS = 250
 
-/** The errors of an address that this machine does not have, and of a name that cannot be resolved. */
+/** Errors for an address that this machine does not have, or a name that cannot be resolved. */
 const MAY_PASS: ReadonlySet<string | undefined> = new Set([
   'EADDRNOTAVAIL',
   'ENOTFOUND',
@@ -191,16 +203,16 @@ const MAY_PASS: ReadonlySet<string | undefined> = new Set([
 
 export interface ListeningParts {
   readonly logger: Pick<Logger, 'warn'>
-  /** Default: the machine's clock, which keeps the process alive while it waits. */
+  /** Default: the system clock, which keeps the process alive while waiting. */
   readonly clock?: Clock
 }
 
 /**
- * Listens on an address, and waits for it if the machine does not have it yet. Resolves to the address with the port that was
- * bound.
+ * Listens on an address, waiting for it if the machine does not have it yet. Resolves to the address with the bound
+ * port.
  *
- * @param flag the setting that has the address
- * @throws NotReadyError if the address has not come, ConfigurationError if it cannot be used
+ * @param flag the flag that sets the address
+ * @throws NotReadyError if the address does not become available, ConfigurationError if it cannot be used
  */
 export async function listenOn(
   server: Pick<Server, 'listen'>,

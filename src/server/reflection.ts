@@ -4,7 +4,7 @@ import { status } from '../rpc/status.ts'
 import { bytes, list, message, optional, string, uint } from '../wire/codec.ts'
 import { DescribedFiles } from './descriptors.ts'
 
-/** The question is the only one of these that is there. */
+/** Exactly one of these fields is set. */
 interface Question {
   readonly file: string | undefined
   readonly symbol: string | undefined
@@ -21,12 +21,12 @@ const question = message<Question>({
   services: [7, optional(string)],
 })
 
-/** A question with its encoding, which belongs to the answer. */
+/** A request with its encoded bytes, which the response echoes. */
 interface Asked extends Question {
   readonly bytes: Buffer
 }
 
-/** All but the question and one of the others is undefined. */
+/** Only `question` and one other field are set. */
 interface Answer {
   readonly question?: Uint8Array | undefined
   readonly files?: { readonly files: readonly Uint8Array[] } | undefined
@@ -50,14 +50,14 @@ const answer = message<Answer>({
   error: [7, optional(message<NonNullable<Answer['error']>>({ code: [1, uint], message: [2, string] }))],
 })
 
-/** Takes services that were written for grpc-js. */
+/** Accepts services written for grpc-js. */
 interface Server {
   addService(definition: ServiceDefinition, implementation: UntypedServiceImplementation): void
 }
 
 /**
- * Adds gRPC's reflection, by which clients such as grpcurl learn what a server can be asked
- * (https://github.com/grpc/grpc/blob/master/doc/server-reflection.md). The .proto files are read when somebody asks.
+ * Adds gRPC server reflection, which lets clients such as grpcurl discover a server's services
+ * (https://github.com/grpc/grpc/blob/master/doc/server-reflection.md). The .proto files are loaded on first use.
  */
 export function addReflection(server: Server): void {
   let files: Promise<DescribedFiles> | undefined
@@ -74,7 +74,7 @@ export function addReflection(server: Server): void {
     answers.on('error', (error) => call.emit('error', error))
     call.pipe(answers).pipe(call as unknown as Duplex)
   }
-  // The two versions differ only in their names. Many clients know only the older one.
+  // The two versions differ only in name. Many clients support only the older one.
   for (const version of ['v1', 'v1alpha']) {
     const method = {
       path: `/grpc.reflection.${version}.ServerReflection/ServerReflectionInfo`,
@@ -107,7 +107,7 @@ function answerTo(asked: Asked, described: DescribedFiles): Answer {
     const files = described.fileWith(symbol)
     return files === undefined ? missing(`symbol ${symbol}`) : { files: { files } }
   }
-  // No message here can be extended.
+  // None of these messages can be extended.
   if (extension !== undefined) return missing(`extension of ${extension.of}`)
   if (extensionsOf !== undefined && described.fileWith(extensionsOf) !== undefined) {
     return { extensions: { of: extensionsOf } }

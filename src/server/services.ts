@@ -61,12 +61,12 @@ export interface ServicesParts extends Pick<ConsoleParts, 'recorder' | 'controlN
 }
 
 /**
- * Adds all services to a node's ports. Both answer requests of clients: the port for nodes gets those that other nodes forward.
- * Returns the services that the node needs afterwards.
+ * Adds all services to a node's ports. Both ports serve client requests: the peer port gets those that other nodes
+ * forward. Returns the services that the node needs afterward.
  */
 export function addServices(parts: ServicesParts): {
   readonly exchanges: ExchangeService
-  /** Answers etcd's JSON API and the console. */
+  /** Serves etcd's JSON API and the console. */
   readonly http: PageSources['others']
 } {
   const { config, loaded, replica, channels, upkeep, certificates, clients, peers, version } = parts

@@ -2,8 +2,8 @@ import type { Logger } from 'pino'
 import type { Tracer } from '../replica/diagnosis/tracer.ts'
 
 /**
- * Loads and starts OpenTelemetry if the `OTEL_…` variables of the process ask for traces. Wrong values only cause a warning: platforms
- * set these variables for all programs, and a store must not stay down because of them.
+ * Loads and starts OpenTelemetry if the process's `OTEL_…` variables enable tracing. Invalid values only cause a
+ * warning: platforms set these variables for every program, and they must not keep the store from starting.
  */
 export async function startTracing(
   node: { readonly id: string; readonly version: string },

@@ -12,7 +12,7 @@ import type { StateDigestsResponse } from '../wire/cluster.ts'
 import { clusterMethods } from '../wire/proto.ts'
 import { membersMethod } from '../wire/services.ts'
 
-/** The time limit for a request to another node, in milliseconds. */
+/** The timeout for a request to another node, in milliseconds. */
 const ASK_MS = 2000
 
 export interface UpkeepParts {
@@ -25,8 +25,8 @@ export interface UpkeepParts {
 }
 
 /**
- * The work of a node in the background. It checks the data, so that damage is found while other nodes still have good copies, and
- * reports members that have moved.
+ * A node's background tasks: checking its data, so that damage is found while other nodes still have good copies, and
+ * reporting members that have moved.
  */
 export class Upkeep {
   readonly #scrubber: Scrubber
@@ -65,7 +65,7 @@ export class Upkeep {
     this.#addressReports = new AddressReports(config, parts)
   }
 
-  /** A difference between the states of the nodes, in words; undefined if none is known. */
+  /** Describes a divergence between the nodes' states; undefined if none is known. */
   get alarm(): string | undefined {
     return this.#watch.alarm
   }
@@ -76,7 +76,7 @@ export class Upkeep {
     this.#addressReports.start()
   }
 
-  /** Resolves once reading has ended. */
+  /** Resolves once the scrubber has stopped reading. */
   async stop(): Promise<void> {
     this.#watch.stop()
     this.#addressReports.stop()
@@ -85,9 +85,9 @@ export class Upkeep {
 }
 
 /**
- * Has the cluster record the new addresses of members that have moved. Every node that is connected to such a member reports it
- * to the leader: if several members move at once, the leader may not find them all by itself. Reports are repeated until the
- * record is right.
+ * Gets the cluster to record the new addresses of members that have moved. Every node connected to such a member
+ * reports it to the leader, because the leader may not find them all if several move at the same time. Reports are
+ * repeated until the recorded addresses are correct.
  */
 class AddressReports {
   readonly #config: NodeConfig
@@ -102,7 +102,7 @@ class AddressReports {
 
   start(): void {
     this.#timer = this.#parts.clock.after(this.#config.electionMs, () => {
-      // What is refused or lost now is reported again.
+      // A report that is refused or lost is retried in the next round.
       void this.#report()
         .catch(() => undefined)
         .then(() => {
@@ -131,7 +131,7 @@ class AddressReports {
   }
 }
 
-/** `Cluster.StateDigests`: returns the hashes that other nodes compare their states with. */
+/** `Cluster.StateDigests`: returns the state hashes for other nodes to compare with theirs. */
 export function digestsHandler(
   id: string,
   clusterId: Uint8Array,

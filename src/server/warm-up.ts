@@ -14,25 +14,25 @@ import { Hosts } from '../rpc/hosts.ts'
 import { MAX_MESSAGE_BYTES } from '../wire/message-size.ts'
 
 /**
- * The interval at which a node checks whether it is quiet, in milliseconds. The warm-up begins after the first quiet one: by then
- * V8 has returned the memory of the start, which it does after eight seconds.
+ * How often a node checks whether it is quiet, in milliseconds. The warm-up starts after the first quiet interval. By
+ * then V8 has released the memory used at startup, which it does after eight seconds.
  */
 export const CHECK_MS = 12_000
 
-/** A node that gets more requests and entries per second than this warms itself up. */
+/** Above this many requests and entries per second, real traffic warms the node up. */
 const BUSY_PER_SECOND = 500
 
-/** Each round has a put and a get, at the leader and the follower in turn. */
+/** Each round is a put and a get, alternating between the leader and the follower. */
 const ROUNDS = 300
 
-/** One round in this many also has the other frequent calls. Odd, so that both nodes get them. */
+/** One in this many rounds also makes the other common calls. Odd, so that both nodes get them. */
 const OTHER_CALLS_EVERY = 7
 
 const CALL_TIMEOUT_MS = 5000
 
 /**
- * V8's flags while a node is quiet, each with its default. V8 optimizes a function only after 400 calls. And it discards most
- * optimized code in the collection that shrinks an idle heap, because no request is alive then to keep its hidden classes.
+ * V8 flags for a quiet node, each with its default. V8 normally optimizes a function only after 400 calls. It also
+ * discards most optimized code when it shrinks an idle heap, because no live request keeps the hidden classes alive.
  */
 const QUIET_FLAGS: Flags = [
   ['--invocation-count-for-maglev=30', '--invocation-count-for-maglev=400'],
@@ -46,10 +46,10 @@ type Flags = readonly (readonly [flag: string, usual: string])[]
 
 const FOLDER_PREFIX = 'balsa-warm-up-'
 
-/** The folder of a warm-up is abandoned if it is older than this, in milliseconds. */
+/** A warm-up directory older than this is considered abandoned, in milliseconds. */
 const ABANDONED_MS = 3_600_000
 
-/** A node that is running, as far as a warm-up needs it. */
+/** The part of a running node that a warm-up needs. */
 interface Warmed {
   readonly clientAddress: string
   stop(): Promise<void>
@@ -64,24 +64,24 @@ export interface WarmUpParts {
   readonly start: Start
   readonly logger: Logger
   readonly clock: Clock
-  /** A number that grows with each request that the node serves, and with each entry that it applies. */
+  /** A counter that increases with each request the node serves and each entry it applies. */
   readonly work: () => number
-  /** Given if the node has its process to itself. */
+  /** Set if the node has its process to itself. */
   readonly setV8Flag?: ((flag: string) => void) | undefined
-  /** Default: the system's directory for temporary files. */
+  /** Default: the system's temporary directory. */
   readonly temporary?: string
   readonly rounds?: number
 }
 
 /**
- * Runs a quiet node's own code on a small cluster that is thrown away, once. V8 compiles code only when it has run
- * often, and a quiet node would respond slowly for hours until then. A warm-up that fails does no harm, so it only says why.
+ * Once the node is quiet, runs its code once on a small throwaway cluster. V8 only compiles code that has run often,
+ * so a quiet node would otherwise respond slowly for hours. A failed warm-up is harmless, so it is only logged.
  *
- * @returns the function that stops it
+ * @returns a function that stops the warm-up
  */
 export function warmUpWhenQuiet(parts: WarmUpParts): () => Promise<void> {
   const { clock, work, setV8Flag } = parts
-  // Only the V8 of Node 24 has them all, and an unknown flag would print an error.
+  // Only Node 24's V8 has all of these flags, and an unknown flag would print an error.
   const canSet = setV8Flag !== undefined && process.versions.v8.startsWith('13.')
   const use = (flags: Flags, isOn: boolean): void => {
     if (canSet) for (const [flag, usual] of flags) setV8Flag(isOn ? flag : usual)
@@ -89,12 +89,12 @@ export function warmUpWhenQuiet(parts: WarmUpParts): () => Promise<void> {
   let last = { at: clock.now(), work: work() }
   let isStopped = false
   let running: Promise<void> | undefined
-  // Over a second at least, so that a few calls in a row do not count as load.
+  // Measured over at least a second, so that a few calls in a row do not count as load.
   const isBusy = (): boolean =>
     work() - last.work > (BUSY_PER_SECOND * Math.max(1000, clock.now() - last.at)) / 1000
   const check = (): void => {
     const isQuiet = !isBusy()
-    // After load, there is memory worth returning.
+    // After load, there is memory worth releasing.
     if (!isQuiet && running !== undefined) return use(QUIET_FLAGS, false)
     last = { at: clock.now(), work: work() }
     timer = clock.after(CHECK_MS, check)
@@ -114,7 +114,7 @@ async function run(parts: WarmUpParts, isOver: () => boolean): Promise<void> {
   const { start, logger, temporary = tmpdir(), rounds = ROUNDS } = parts
   const began = performance.now()
   let directory: string | undefined
-  // Also if a signal ends the process before it is done.
+  // Also runs if a signal ends the process during the warm-up.
   const remove = (): void => {
     if (directory !== undefined) rmSync(directory, { recursive: true, force: true })
   }
@@ -133,7 +133,7 @@ async function run(parts: WarmUpParts, isOver: () => boolean): Promise<void> {
   }
 }
 
-/** Removes the folders of processes that were killed during their warm-up. */
+/** Removes the directories of processes that were killed during their warm-up. */
 async function removeAbandoned(temporary: string): Promise<void> {
   const names = await readdir(temporary).catch(() => [])
   for (const name of names.filter((each) => each.startsWith(FOLDER_PREFIX))) {
@@ -141,7 +141,7 @@ async function removeAbandoned(temporary: string): Promise<void> {
     try {
       if ((await lstat(folder)).mtimeMs < Date.now() - ABANDONED_MS) await rm(folder, { recursive: true })
     } catch {
-      // It is gone already, or belongs to another user.
+      // It is already gone, or belongs to another user.
     }
   }
 }
@@ -149,7 +149,7 @@ async function removeAbandoned(temporary: string): Promise<void> {
 async function callLeaderAndFollower(start: Start, directory: string, isOver: IsOver): Promise<void> {
   const ports = await freePorts(2)
   const peers = ports.map((port, i) => `n${i + 1}=127.0.0.1:${port}`).join(',')
-  // The folder's name is its own: other nodes on this machine may be warming up at the same time.
+  // The directory is a unique cluster name: other nodes on this machine may be warming up at the same time.
   const common = {
     clusterName: directory,
     peers,
@@ -178,7 +178,7 @@ async function callLeaderAndFollower(start: Start, directory: string, isOver: Is
   }
 }
 
-/** Calls the leader and the follower by turns, with what etcd's clients ask most. */
+/** Sends the most common etcd client requests to the leader and the follower in turn. */
 async function callAll(channels: readonly Channel[], isOver: IsOver): Promise<void> {
   const { Put, Range, Txn } = methodsOf(loadEtcdProtos(), 'etcdserverpb.KV')
   const { Watch } = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch')
@@ -213,7 +213,7 @@ function dialOptions(): DialOptions {
   return { maxMessageBytes: MAX_MESSAGE_BYTES, keepalive, hosts: new Hosts() }
 }
 
-/** Ports of the loopback address on which nobody listens. */
+/** Finds unused ports on the loopback address. */
 async function freePorts(count: number): Promise<number[]> {
   const servers = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'))
   await Promise.all(servers.map((server) => once(server, 'listening')))
