@@ -4,12 +4,12 @@ import { type MethodName, METHODS, type RequestMeter } from './request-meter.ts'
 
 const SAMPLE_MS = 1000
 
-/** Latencies are taken over this many samples, because only some requests are timed. */
+/** Latencies are computed over this many samples, because only some requests are timed. */
 const LATENCY_SAMPLES = 10
 
 const READS: ReadonlySet<MethodName> = new Set(['Get', 'GetMany', 'Range', 'LeaseTimeToLive', 'Rights'])
 
-/** The counters of a node at one moment. */
+/** A node's counters at one point in time. */
 interface Totals {
   readonly at: number
   readonly reads: number
@@ -21,8 +21,8 @@ interface Totals {
 }
 
 /**
- * Turns the counters behind a node's metrics into rates and latencies, once a second, and keeps the last minutes. It runs
- * while nobody looks, because people open the console after something has happened.
+ * Turns the counters behind a node's metrics into rates and latencies once per second, and keeps the last few
+ * minutes. It always runs, because people tend to open the console after something has happened.
  */
 export class ActivityRecorder {
   readonly #meter: RequestMeter
@@ -40,7 +40,7 @@ export class ActivityRecorder {
     this.#timer = clock.after(SAMPLE_MS, () => this.#sample())
   }
 
-  /** The samples of the last `milliseconds`, oldest first. The newest is always among them. */
+  /** Returns the samples from the last `milliseconds`, oldest first. Always includes the newest. */
   recent(milliseconds: number): NodeActivity[] {
     const now = this.#clock.now()
     const older = this.#samples.findLastIndex(({ at }) => now - at > milliseconds)
@@ -93,13 +93,13 @@ export class ActivityRecorder {
     try {
       return process.memoryUsage.rss()
     } catch {
-      // Linux tells it in a file, and the process may be out of file descriptors.
+      // On Linux this reads a file, and the process may be out of file descriptors.
       return this.#samples.at(-1)?.memoryBytes ?? 0
     }
   }
 }
 
-/** Interpolates within a bucket, as `histogram_quantile` of Prometheus does. Returns 0 for an empty histogram. */
+/** Interpolates within a bucket, like Prometheus's `histogram_quantile`. Returns 0 for an empty histogram. */
 function quantileMicros(counts: readonly number[], quantile: number): number {
   let rank = quantile * counts.reduce((sum, count) => sum + count)
   if (rank === 0) return 0

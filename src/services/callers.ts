@@ -6,10 +6,13 @@ import type { ErrorDetail } from '../wire/error-detail.ts'
 import { hashPassword, isPassword } from '../wire/rights.ts'
 import { RENEWED_MS, type TokenUser, userOfToken } from '../wire/token.ts'
 
-/** The most results that are remembered. */
+/** The maximum number of cached results. */
 const MOST_KNOWN = 10_000
 
-/** The most passwords that are hashed at a time. Each takes one of the four threads that the log needs too, for about 50 ms. */
+/**
+ * The maximum number of passwords hashed concurrently. Each occupies one of the four threads shared with the log for
+ * about 50 ms.
+ */
 const MOST_AT_A_TIME = 2
 
 interface Credentials {
@@ -17,54 +20,54 @@ interface Credentials {
   readonly password: string
 }
 
-/** The user behind a header. It holds as long as the stored password of `name` is still the same. */
+/** A cached authentication result. It is valid as long as the stored password for `name` is unchanged. */
 interface Known {
   readonly name: string
   readonly stored: Uint8Array
-  /** Whose it is: `name`, or WRONG. */
+  /** The authenticated user: `name`, or WRONG. */
   readonly user: string
-  /** In milliseconds since 1970. */
+  /** In milliseconds since the Unix epoch. */
   readonly expiresAtMs: number
-  /** Longer than that, as long as there is this lease. */
+  /** If set, the result stays valid past `expiresAtMs` for as long as this lease exists. */
   readonly lease?: bigint | undefined
 }
 
-/** The users and leases by which callers are known. */
+/** The users and leases against which callers are authenticated. */
 export interface CallersSource {
-  /** The users and roles in force. */
+  /** The current users and roles. */
   readonly rights: Rights
-  /** The leases, some of which keep tokens alive. Default: there are none. */
+  /** The leases, some of which keep tokens alive. Default: none. */
   readonly machine?: { readonly leases: Pick<HeldLeases, 'find'> }
 }
 
 /**
- * Authenticates callers: by name and password, by token, or by certificate. Checking a password is slow on purpose. So this class
- * caches the results, by hashes, until the user's password changes.
+ * Authenticates callers by name and password, token or certificate. Checking a password is deliberately slow, so
+ * results are cached by hash until the user's password changes.
  */
 export class Callers {
   readonly #source: CallersSource
-  /** By the hash of the header. */
+  /** Keyed by the hash of the authorization header. */
   readonly #known = new Map<string, Known>()
-  /** The checks that are going on, by the same hash. Many clients may come back at once with the same password. */
+  /**
+   * Checks in progress, keyed by the same hash. Many clients may reconnect at the same time with the same password.
+   */
   readonly #checks = new Map<string, Promise<string>>()
-  /** The requests of a stream come with the same header, many at a time. */
+  /** Requests on a stream arrive in batches that share the same header. */
   #last = { header: '', hash: hashOf('') }
   #running = 0
-  /** Resume the hashes that wait for their turn. */
+  /** Callbacks that resume the queued hash computations. */
   readonly #waiting: (() => void)[] = []
   readonly #mostChecks: number
 
-  /**
-   * @param mostChecks the most checks that go on or wait
-   */
+  /** @param maxChecks the maximum number of running and queued checks */
   constructor(source: CallersSource, mostChecks = 1000) {
     this.#source = source
     this.#mostChecks = mostChecks
   }
 
   /**
-   * Returns the name of the user, or a promise of it while the password is checked. Undefined if the request does not say who
-   * asks, or if there are no users.
+   * Returns the user's name, or a promise of it while the password is being checked. Returns undefined if the request
+   * has no credentials or the cluster has no users.
    */
   userOf({ authorization, peerName, isNode }: Caller): string | undefined | Promise<string | undefined> {
     const { rights } = this.#source
@@ -88,7 +91,10 @@ export class Callers {
     return given === undefined ? WRONG : this.#userWith(hash, given)
   }
 
-  /** Returns the name if this is its password. It may have a colon, which basic authentication cannot tell from the password. */
+  /**
+   * Returns the name if the password matches. The name may contain a colon, which Basic authentication cannot
+   * represent.
+   */
   userWith(given: Credentials): string | Promise<string> {
     const hash = hashOf(JSON.stringify([given.name, given.password]))
     return this.#knownBy(hash) ?? this.#userWith(hash, given)
@@ -108,9 +114,11 @@ export class Callers {
   }
 
   /**
-   * When the token of a request expires, in milliseconds since 1970. Infinity if it has no valid token.
+   * Returns when a request's token expires, in milliseconds since the Unix epoch, or Infinity if it has no valid
+   * token.
    *
-   * @param ifRenewed the answer for a token that lives on while it is used. Default: its end if it is not used any more
+   * @param ifRenewed the value to return for a token that is renewed by use. Default: its expiry if it is not used
+   *   again
    */
   expiryOf(asking: Caller, ifRenewed = Date.now() + RENEWED_MS): number {
     const token = this.tokenOf(asking)
@@ -122,19 +130,19 @@ export class Callers {
     return this.tokenOf(asking) !== undefined
   }
 
-  /** The valid token of a request. */
+  /** Returns the request's token, if it is valid. */
   tokenOf({ authorization = '' }: Caller): TokenUser | undefined {
     const holder = this.#holderOf(authorization)
     return typeof holder === 'object' ? holder : undefined
   }
 
-  /** Resolves to the refusal of a change of the cluster itself; to undefined if the caller may do it. */
+  /** Resolves to an error if the caller may not administer the cluster; otherwise to undefined. */
   async refusalOf(asking: Caller): Promise<ErrorDetail | undefined> {
     const user = await this.userOf(asking)
     return this.#source.rights.refusalOf(user, ADMINISTRATION)
   }
 
-  /** Checks a token (RFC 6750). Undefined if the header has none. */
+  /** Verifies a bearer token (RFC 6750). Returns undefined if the header has none. */
   #holderOf(authorization: string): TokenUser | 'expired' | 'wrong' | undefined {
     const token = /^bearer +(.*)$/i.exec(authorization)?.[1]
     if (token === undefined) return undefined
@@ -163,14 +171,14 @@ export class Callers {
     try {
       return await hashing()
     } finally {
-      // The next one takes its place.
+      // Hand the slot to the next waiter.
       const next = this.#waiting.shift()
       if (next === undefined) this.#running--
       else next()
     }
   }
 
-  /** The user who was found for this hash. Undefined if nobody was, or if the password has changed since. */
+  /** Returns the cached user for this hash, or undefined if there is none or the password has changed since. */
   #knownBy(hash: string): string | undefined {
     const known = this.#known.get(hash)
     if (known === undefined || !this.#isStored(known)) return undefined
@@ -193,7 +201,7 @@ function hashOf(given: string): string {
   return createHash('sha256').update(given).digest('base64')
 }
 
-/** Reads the credentials of Basic authentication (RFC 7617); undefined if there are none. */
+/** Parses Basic authentication credentials (RFC 7617). Returns undefined if there are none. */
 function credentialsOf(authorization: string): Credentials | undefined {
   const encoded = /^basic +([A-Za-z0-9+/=]+)$/i.exec(authorization)?.[1]
   if (encoded === undefined) return undefined

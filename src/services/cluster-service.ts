@@ -24,7 +24,7 @@ import type { Members } from '../replica/members.ts'
 import { mebibytes, notLeader } from '../replica/refusals.ts'
 import type { ReplicaView, Replica } from '../replica/replica.ts'
 
-/** The facts about this node that the replica does not know. */
+/** Information about this node that the replica does not have. */
 export interface NodeDescription {
   readonly config: NodeConfig
   readonly members: Members
@@ -37,7 +37,7 @@ export interface NodeDescription {
   readonly pid: number
   readonly archive: () => StatusResponse['archive']
   readonly follow: () => StatusResponse['follow']
-  /** A difference between the states of the nodes, in words; undefined if none is known. */
+  /** A description of a state mismatch between nodes, or undefined if none is known. */
   readonly alarm: () => string | undefined
   readonly certificates: () => readonly CertificateStatus[]
 }
@@ -45,13 +45,13 @@ export interface NodeDescription {
 /** Reads the status of this node, and of its peers as it sees them. */
 export type ReadStatus = (request: StatusRequest) => Promise<StatusResponse>
 
-/** The consoles ask each second. They get sizes of files that are up to this old, in milliseconds. */
+/** Consoles poll every second, so they get cached file sizes up to this many milliseconds old. */
 const DISK_KEPT_MS = 5000
 
-/** The consoles wait this long for the disk, in milliseconds: a node whose disk hangs must still be seen. */
+/** How long a console request waits for the disk, in milliseconds. A node with a hung disk must still show up. */
 const DISK_WAIT_MS = 100
 
-/** Two ways to read the status: `exact` looks at every file each time, `quick` only now and then. */
+/** Returns two status readers: `exact` inspects every file on each call, and `quick` only periodically. */
 export function statusReaders(
   replica: Replica,
   description: NodeDescription,
@@ -85,7 +85,7 @@ export function statusHandler(read: ReadStatus): handleUnaryCall<StatusRequest, 
   return ({ request }, callback) => void read(request).then((status) => callback(null, status))
 }
 
-/** `Cluster.TransferLeadership`: the leader lets another node lead. */
+/** `Cluster.TransferLeadership`: the leader hands leadership to another node. */
 export function transferAtLeader(
   replica: Pick<Replica, 'leaderHint' | 'leadership' | 'status'>,
   callers: Pick<Callers, 'refusalOf'>,
@@ -172,7 +172,7 @@ function peerStatus(peer: ReplicaView['peers'][number], view: ReplicaView, membe
   }
 }
 
-/** "serving", or the reason why this node cannot serve. */
+/** Returns "serving", or the reason why this node cannot serve. */
 function healthOf({ leader, memory, peers }: ReplicaView, disk: DiskStatus | undefined): string {
   if (leader === undefined) return noLeaderInWords(peers)
   if (disk?.lowOnSpace) return `low on disk space, ${mebibytes(disk.freeBytes)} left: no writes`
@@ -180,7 +180,7 @@ function healthOf({ leader, memory, peers }: ReplicaView, disk: DiskStatus | und
   return 'serving'
 }
 
-/** Says that no leader is known, and why, as far as the connections to the peers show it. */
+/** Explains why no leader is known, as far as the peer connections show. */
 export function noLeaderInWords(peers: ReplicaView['peers']): string {
   const refused = peers.find(({ refusal }) => refusal !== '')
   if (refused !== undefined) return `no leader is known; ${refused.id}: ${refused.refusal}`

@@ -35,7 +35,7 @@ import { Relay } from './relay.ts'
 import type { Pacing, Request, Responder } from './request.ts'
 import type { Router } from './router.ts'
 
-/** `Kv.Exchange` and `Raft.Forward`: the streams on which requests come in batches. */
+/** `Kv.Exchange` and `Raft.Forward`: the streams that carry batched requests. */
 export class ExchangeService {
   readonly #host: ClientHost
   readonly #turns: Turns
@@ -46,16 +46,16 @@ export class ExchangeService {
     this.#turns = new Turns(host.clock)
   }
 
-  /** Serves the stream of a client. */
+  /** Serves a client's stream. */
   readonly handle = (client: IncomingStream): void => this.#serve(client, 'client')
 
-  /** Serves a client's stream that another node passes on. */
+  /** Serves a client's stream that is relayed by another node. */
   readonly handleRelayed = (client: IncomingStream): void => this.#serve(client, 'relayed')
 
   /** Serves the stream on which another node forwards the writes of all its clients. */
   readonly handleForwarded = (node: IncomingStream): void => this.#serve(node, 'node')
 
-  /** There is another leader, or none any more, or the members have changed. */
+  /** Call when the leader or the membership changes. */
   clusterChanged(): void {
     for (const stream of this.#open) stream.clusterChanged()
   }
@@ -71,25 +71,25 @@ export class ExchangeService {
   }
 }
 
-/** The versions of the client protocol that this node speaks. */
+/** The client protocol versions that this node supports. */
 const PROTOCOL = Object.freeze({ min: 1, max: 1 })
 
-/** A frame is sent early once it has this many bytes. */
+/** A frame is flushed early once it reaches this many bytes. */
 const FRAME_BYTES = 256 * 1024
 
-/** The most requests of a client's frame that are decoded and submitted in one step. */
+/** The maximum number of requests from a client frame that are decoded and submitted in one step. */
 const PIECE_REQUESTS = 256
 
-/** The tag of a request in a client's frame. */
+/** The protobuf tag of a request in a client frame. */
 const REQUEST_TAG = 0x12
 
 /** A frame up to this size is not worth splitting. */
 const SHORT_FRAME_BYTES = 2048
 
-/** An empty frame: a keepalive. */
+/** An empty frame serves as a keepalive. */
 const KEEPALIVE = new Uint8Array(0)
 
-/** The node, as the streams of its clients see it. */
+/** The parts of a node that client streams use. */
 export interface ClientHost {
   readonly id: NodeId
   readonly replica: Pick<Replica, 'applied' | 'cluster' | 'leaderHint' | 'memberChanges' | 'status' | 'store'>
@@ -101,14 +101,14 @@ export interface ClientHost {
 
 type Origin = 'client' | 'relayed' | 'node'
 
-/** `relaying`: the leader answers. */
+/** `relaying`: the stream is relayed to the leader, which responds. */
 type Stage = 'greeting' | 'serving' | 'relaying' | 'closed'
 
 /**
- * A client's `Kv.Exchange` stream, from its hello to its end. This node answers it, or passes it on to the leader if
- * the client asks for that.
+ * A client's `Kv.Exchange` stream, from hello to close. This node serves it, or relays it to the leader if the client
+ * requests that.
  *
- * All answers of one turn of the event loop (of one commit, of one round of reads) go back in one frame.
+ * All responses from one event loop turn (one commit, or one round of reads) are sent in a single frame.
  */
 class ClientStream implements IncomingListener, Responder<CommandResult | ReadAnswer> {
   readonly stream: 'client' | 'node'
@@ -120,26 +120,28 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
   readonly #keepalive: StreamKeepalive
   readonly #answers = new ServerFrameWriter()
   #stage: Stage
-  /** The newest protocol version that both sides speak. */
+  /** The newest protocol version that both sides support. */
   #protocol = 0
   #relay: Relay | undefined
-  /** Requests that are not answered yet. */
+  /** The number of requests awaiting a response. */
   #owed = 0
   #flushing = false
-  /** The node that forwards the stream waits until it has applied the writes that are answered. */
+  /** True if the relaying node waits until it has applied the acknowledged writes. */
   #wantsApplied = false
-  /** The answers to send next have writes among them. */
+  /** True if the buffered responses include writes. */
   #hasWritten = false
-  /** The client has ended its side, and waits for the answers that it is owed. */
+  /** True if the client has half-closed the stream and is waiting for its remaining responses. */
   #asksNoMore = false
-  /** The frames that came while the stream waits for a password check, or for the turns of a long frame; otherwise undefined. */
+  /**
+   * Frames received while the stream is paused for a password check or a long frame. Undefined if it is not paused.
+   */
   #early: Uint8Array[] | undefined
-  /** The number of bytes that have left, and the large responses that are sent once it reaches their `end`. */
+  /** The number of bytes flushed so far, and the large responses that count as sent once it reaches their `end`. */
   #leftBytes = 0
   readonly #sending: { readonly end: number; readonly sent: () => void }[] = []
   readonly #whenGone = new Set<() => void>()
 
-  /** @param over is called once, when the stream has ended */
+  /** @param onClosed called once, when the stream has ended */
   constructor(host: ClientHost, turns: Turns, client: IncomingStream, origin: Origin, over: () => void) {
     this.stream = origin === 'node' ? 'node' : 'client'
     this.#stage = origin === 'node' ? 'serving' : 'greeting'
@@ -157,17 +159,17 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
     client.hear(this)
   }
 
-  /** Tells the client who leads now, and where the members are, also if it has asked nothing. */
+  /** Pushes the current leader and member addresses to the client, even if it has no pending requests. */
   clusterChanged(): void {
     if (this.#stage === 'serving' && this.stream === 'client') this.#greet()
   }
 
-  /** Ends the stream. The client goes elsewhere. */
+  /** Ends the stream, so that the client switches to another node. */
   end(): void {
     this.#client.end()
   }
 
-  // ---- what the client does ----
+  // ---- client events ----
 
   arriving(): void {
     if (this.stream === 'client') this.#keepalive.arriving()
@@ -184,7 +186,7 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
       this.#early.push(bytes)
       return
     }
-    // The whole stream waits while its password is checked, so that its requests keep their order.
+    // The whole stream waits while its password is checked, so that its requests stay in order.
     const user = this.#host.callers.userOf(this.#caller)
     if (user instanceof Promise) {
       this.#pause([bytes])
@@ -209,7 +211,7 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
     if (this.#asksNoMore) this.ended()
   }
 
-  /** Later frames wait for the last piece, so that the requests keep their order. */
+  /** Later frames wait for the last slice, so that requests stay in order. */
   #readInTurns(frames: readonly Uint8Array[]): void {
     let pieces: Uint8Array[]
     try {
@@ -222,7 +224,7 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
     const readNext = (): void => {
       const piece = pieces[next++]!
       if (this.#stage === 'serving') this.#read(piece)
-      // Outside the turn, which would otherwise contain those of the next frame.
+      // Resume outside this turn, which would otherwise include the next frame's turns.
       if (next === pieces.length && this.#early !== undefined) queueMicrotask(() => this.#resume())
     }
     pieces.forEach(() => this.#turns.run(this.#caller.connection, readNext))
@@ -263,7 +265,7 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
     this.#stage = 'closed'
     this.#keepalive.stop()
     this.#relay?.close()
-    // The newest first: they wait, and must not be admitted in place of the older ones.
+    // Newest first: the newer reads are still queued, and must not be admitted as the older ones are released.
     for (const run of [...this.#whenGone].reverse()) run()
     this.#over()
   }
@@ -348,7 +350,8 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
 
   #callerOf({ connection: theirs, peerName, authorization, trace }: ClientRequest): Caller {
     if (this.stream === 'client') return trace === undefined ? this.#caller : { ...this.#caller, trace }
-    // As with the headers of a forwarded call, only a node with a certificate is believed about that of its client.
+    // As with the headers of a forwarded call, only a node with a certificate is trusted to report its client's
+    // certificate name.
     const isCertified = this.#client.certified !== undefined
     const connection = `${this.#caller.connection}/${theirs}`
     return {
@@ -406,8 +409,8 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
   succeeded(result: CommandResult | ReadAnswer, { id }: Request): void {
     if ('entries' in result) {
       const { revision, entries, rest } = result
-      // What was gathered before a large response goes first. Clients take messages up to a limit of their own, and no
-      // response alone is above the default one.
+      // Flush the buffered responses before a large one. Clients have their own message size limit, and no single
+      // response exceeds the default.
       const size = readResultSize(revision, entries, rest)
       if (this.#answers.size + size + ANSWER_OVERHEAD_BYTES > FRAME_BYTES) this.#flush()
       this.#answers.read(id, revision, entries, rest, size)
@@ -429,7 +432,7 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
     this.#flushSoon()
   }
 
-  /** A microtask runs when the cycle of the driver is through: by then all its answers are here. */
+  /** A microtask runs after the driver's cycle has finished, when all of its responses are buffered. */
   #flushSoon(): void {
     if (this.#answers.size >= FRAME_BYTES) this.#flush()
     if (this.#flushing || this.#answers.empty) return
@@ -454,7 +457,7 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
       this.#client.end()
   }
 
-  /** A client that leaves too much unread is dropped. */
+  /** Disconnects a client that has too much unread data. */
   #send(frame: Uint8Array): void {
     if (!this.#client.full) this.#client.send(frame)
     else {
@@ -464,7 +467,7 @@ class ClientStream implements IncomingListener, Responder<CommandResult | ReadAn
   }
 }
 
-/** Cuts a client's frame between its requests. Each piece is a frame. Throws a WireError if the whole is not one. */
+/** Splits a client frame at request boundaries into smaller frames. Throws a WireError if the frame is malformed. */
 function piecesOf(frame: Uint8Array): Uint8Array[] {
   const reader = new Reader(frame)
   const pieces: Uint8Array[] = []
@@ -480,15 +483,14 @@ function piecesOf(frame: Uint8Array): Uint8Array[] {
 }
 
 /**
- * The interval of the keepalive, in milliseconds. It must stay well below `QUIET_MS` of the client library: after that much
- * silence, clients ask other nodes.
+ * The keepalive interval, in milliseconds. It must stay well below the client library's `QUIET_MS`, the period of
+ * silence after which clients try other nodes.
  */
 const EVERY_MS = 150
 
 /**
- * The keepalive of a client's stream: tells the client regularly that its node is alive, while the node owes it an answer or a
- * long request is coming in. Otherwise a slow disk or a slow link would look like a dead node, and the client would send
- * everything again.
+ * Sends regular keepalives on a client's stream while a response is pending or a long request is arriving. Otherwise
+ * a slow disk or link would look like a dead node, and the client would resend everything.
  */
 class StreamKeepalive {
   readonly #clock: Clock
@@ -498,7 +500,7 @@ class StreamKeepalive {
   #timer: Timer | undefined
 
   /**
-   * @param owes says whether the client is waiting for an answer
+   * @param isWaiting returns whether the client is waiting for a response
    * @param send sends the client an empty frame
    */
   constructor(clock: Clock, owes: () => boolean, send: () => void) {
@@ -507,18 +509,18 @@ class StreamKeepalive {
     this.#send = send
   }
 
-  /** Requests came in. */
+  /** Call when requests arrive. */
   watch(): void {
     this.#timer ??= this.#clock.after(EVERY_MS, this.#due)
   }
 
-  /** A part of a request came in. */
+  /** Call when part of a request arrives. */
   arriving(): void {
     this.#incoming = true
     this.watch()
   }
 
-  /** The client is gone. */
+  /** Call when the client is gone. */
   stop(): void {
     this.#timer?.cancel()
     this.#timer = undefined

@@ -17,7 +17,7 @@ type Write = Omit<Method<Command, CommandResult>, 'path'>
 type Read = Omit<Method<ReadRequest, ReadAnswer>, 'path'>
 type Response = Codec<Partial<CommandResult>, CommandResult>
 
-/** The fields of a result that a response may leave out. */
+/** Defaults for the result fields that a response may omit. */
 const UNSAID: CommandResult = Object.freeze({ revision: 0, succeeded: true, current: undefined, session: 0 })
 
 function resultOf({ encode, decode }: Response): Codec<CommandResult> {
@@ -54,7 +54,7 @@ const LATEST = { keys: [], consistency: 'linearizable', revision: 0 } as const
 const NO_ENTRIES = { revision: 0, entries: [] } as const
 const NO_REST = { more: false, count: 0 } as const
 
-/** Makes a method that asks for leases, and renews them or not. */
+/** Creates a method that queries leases and optionally renews them. */
 function leaseRead(renew: boolean): Read {
   const { leasesRequest, leasesResponse } = leases
   return read(
@@ -73,8 +73,8 @@ function leaseRead(renew: boolean): Read {
 }
 
 /**
- * The unary methods of `balsa.v1.Kv` that ask the store, by name. A request is decoded into what the store takes, and a response is
- * encoded from what the store answers.
+ * The unary methods of `balsa.v1.Kv` that use the store, by name. Requests are decoded into the store's input types,
+ * and responses are encoded from its results.
  */
 export const KV_METHODS = withPaths({
   Get: read(
@@ -119,7 +119,7 @@ export const KV_METHODS = withPaths({
     ...write(rights.changeRightsRequest, rights.changeRightsResponse),
     execute(request, { callers, store }) {
       const { body, bytes, caller, user } = request
-      // Otherwise somebody with a stolen token could log in forever.
+      // Otherwise a stolen token could be turned into permanent access.
       if (!isOwnPassword(body.operation, user) || !callers.hasToken(caller))
         return store.write(body, request, bytes)
       request.fail(
@@ -160,12 +160,10 @@ const METHOD_OF: Readonly<Record<Operation['type'], Method<Command, CommandResul
   rights: KV_METHODS.ChangeRights,
 })
 
-/** The method for a write. */
 export function methodOfWrite({ type }: Operation): Method<Command, CommandResult> {
   return METHOD_OF[type]
 }
 
-/** The method for a read. */
 export function methodOfRead({ keys, range, leases, rights }: ReadRequest): Method<ReadRequest, ReadAnswer> {
   if (rights) return KV_METHODS.Rights
   if (leases !== undefined) return leases.renew ? KV_METHODS.KeepLeaseAlive : KV_METHODS.LeaseTimeToLive

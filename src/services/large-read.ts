@@ -11,18 +11,18 @@ const PAGE_BYTES = 4 * 1024 * 1024
 export interface LargeReadParts {
   readonly budget: ResponseBudget
   readonly clock: Clock
-  /** Runs a request again. */
+  /** Retries a request. */
   attempt(request: Request): void
 }
 
 /**
- * A read of a range or of several keys through Balsa's own API. If its response turns out to be large, it counts against the
- * node's budget until the client has taken it. A read that has to wait drops what it has found and runs again in its turn, so
- * that waiting takes no memory.
+ * A range or multi-key read through Balsa's native API. If its response turns out to be large, it counts against the
+ * node's budget until the client has consumed it. A read that must wait discards its result and runs again when
+ * admitted, so that waiting uses no memory.
  */
 export class LargeRead implements BudgetUser, ReadTurn {
   readonly connection: unknown
-  /** The pages of one client stay below the backlog at which its small reads would be refused. */
+  /** Keeps one client's pages below the backlog at which its small reads would be refused. */
   readonly maxPerConnection = 3
   readonly #parts: LargeReadParts
   readonly #request: Request<LocalRead, ReadAnswer>
@@ -78,7 +78,7 @@ export class LargeRead implements BudgetUser, ReadTurn {
     this.#parts.budget.release(this)
   }
 
-  /** The response is with the connection already, where the limits on unread responses apply. */
+  /** The response has already been handed to the connection, where the limits on unread responses apply. */
   evict(): void {
     this.release()
   }
@@ -90,11 +90,11 @@ export class LargeRead implements BudgetUser, ReadTurn {
 
   #run(): void {
     this.#stage = 'reading'
-    // Not from within the budget or the replica, which are in the middle of another read.
+    // Deferred, because the budget or the replica is in the middle of another read.
     this.#parts.clock.soon(() => this.#parts.attempt(this.#request))
   }
 
-  /** A read that is under way is stopped by the replica. */
+  /** A read that is already running is stopped by the replica. */
   #cancel(): void {
     if (this.#stage === 'waiting') this.#request.fail(tooBusy())
     else this.release()

@@ -11,7 +11,7 @@ import { logLevelMethod } from '../wire/services.ts'
 import type { Callers } from './callers.ts'
 import type { Method } from './request.ts'
 
-/** `Cluster.LogLevel`: tells or sets the log level of this node. It is never forwarded, so it works without a leader. */
+/** `Cluster.LogLevel`: gets or sets this node's log level. It is never forwarded, so it works without a leader. */
 export function logLevelHere(
   id: string,
   logger: Logger,
@@ -32,7 +32,7 @@ export function logLevelHere(
         if (level !== '' && level !== previous) {
           if (!LOG_LEVELS.some((name) => name === level))
             return request.fail(invalid(`invalid log level: expected one of ${LOG_LEVELS.join(', ')}`))
-          // Logged whatever the two levels are, so that a log that falls silent says why.
+          // Logged regardless of the old and new levels, so that a log that goes quiet shows why.
           logger.level = 'info'
           logger.info({ from: previous, to: level, user: request.user }, 'log level changed')
           logger.level = level

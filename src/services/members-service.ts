@@ -11,13 +11,13 @@ import { membersMethod } from '../wire/services.ts'
 import type { Callers } from './callers.ts'
 import type { Method } from './request.ts'
 
-/** The cluster to which the node belongs. */
+/** The cluster that the node belongs to. */
 export interface ClusterName {
   readonly clusterId: Uint8Array
   readonly clusterName: string
 }
 
-/** `Cluster.Members`: lists the members and changes them, at the leader. */
+/** `Cluster.Members`: lists and changes the members, on the leader. */
 export function membersAtLeader(
   replica: Pick<Replica, 'leaderHint' | 'memberChanges' | 'status'>,
   callers: Pick<Callers, 'refusalOf'>,

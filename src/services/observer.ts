@@ -30,7 +30,10 @@ export interface ObserverParts {
   readonly tracer?: Tracer | undefined
 }
 
-/** The one place where metrics, the slow log and traces see requests. Stages are computed only for slow and sampled ones. */
+/**
+ * The single point where metrics, the slow log and traces observe requests. Stages are computed only for slow or
+ * sampled requests.
+ */
 export class RequestObserver {
   readonly meter = new RequestMeter()
   readonly #parts: ObserverParts
@@ -39,7 +42,7 @@ export class RequestObserver {
     this.#parts = parts
   }
 
-  /** An attempt begins. The time of checking a password before the first one does not count. */
+  /** Call when an attempt starts. Time spent checking a password before the first attempt is not counted. */
   attempted(request: Request): void {
     const { clock, tracer } = this.#parts
     request.attemptedAt = clock.now()
@@ -55,13 +58,13 @@ export class RequestObserver {
     const ms = clock.now() - request.startedAt
     const durations = method.name === undefined ? undefined : this.meter.count(method.name)
     if (error !== undefined && error !== request.leaderError) this.meter.failed(error)
-    // The duration of a forwarded request is the leader's to count.
+    // The leader records the duration of a forwarded request.
     if (leader === undefined) {
       if (error === undefined) durations?.add(ms)
-      // Changes of members and the like are slow by nature.
+      // Administrative methods such as membership changes are inherently slow.
       if (method.name === undefined) return
     }
-    // A redirect is no failure: the request gets its span where it goes next.
+    // A redirect is not a failure: the request gets its span on the node that it goes to next.
     const isTraced = span !== undefined && span.isSampled && error?.code !== 'NOT_LEADER'
     if (isTraced || ms > log.limitMs || log.isDebug) this.#report(request, ms, error?.code, isTraced)
   }

@@ -7,10 +7,10 @@ import type { Caller } from '../rpc/message-stream.ts'
 import type { Method } from './request.ts'
 
 /**
- * A method of the leader that makes nodes write files or call other machines. It needs the role root or, with access control off,
- * a caller on the machine of the node that was asked.
+ * Creates a leader method that makes nodes write files or contact other machines. It requires the root role or, with
+ * access control off, a caller on the same machine as the node that received the request.
  *
- * @param run is called at the leader. The caller gets the code of a BalsaError that it throws
+ * @param run called on the leader. If it throws a BalsaError, the caller receives that error's code.
  */
 export function operatorMethod<Request, Answer extends object>(
   replica: Pick<Replica, 'leaderHint' | 'rights' | 'status'>,
@@ -19,7 +19,7 @@ export function operatorMethod<Request, Answer extends object>(
   run: (request: Request) => Promise<Answer | ErrorDetail>,
 ): Method<Request, Answer> {
   async function answer(request: Request, caller: Caller): Promise<Answer | ErrorDetail> {
-    // A follower checks before it forwards, because only it knows where the call came from.
+    // A follower checks before forwarding, because only it knows where the call came from.
     const denied = await callers.refusalOf(caller)
     if (denied !== undefined) return denied
     if (!replica.rights.enabled && !caller.isLocal && !caller.forwarded) {

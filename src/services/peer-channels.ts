@@ -9,15 +9,15 @@ import type { CallStatus } from '../rpc/trailers.ts'
 import { type ErrorDetail, errorIn } from '../wire/error-detail.ts'
 import type { UnaryMethod } from '../wire/services.ts'
 
-/** A channel to another node: over gRPC, or a simulated network. */
+/** A channel to another node, over gRPC or a simulated network. */
 export type PeerChannel = Pick<Channel, 'address' | 'call' | 'close' | 'stream'>
 
-/** Nobody listens there. So a call to a node without an address fails like one to a node that is down. */
+/** Nothing listens here, so a call to a node without an address fails like a call to a node that is down. */
 const NOWHERE = '127.0.0.1:0'
 
 /**
- * The channels for calls to other nodes. They use the addresses for nodes: those for clients may not work from here, for example
- * with published ports of containers.
+ * Channels for calls to other nodes. They use peer addresses, because client addresses may be unreachable from here,
+ * for example with published container ports.
  */
 export class PeerChannels {
   readonly #members: Pick<Members, 'others'>
@@ -29,7 +29,7 @@ export class PeerChannels {
     this.#open = open
   }
 
-  /** A leader that was removed may still be called for a moment: until there is another one. */
+  /** A removed leader may still be called briefly, until a new one is elected. */
   to(id: NodeId): PeerChannel {
     const known = this.#channels.get(id)
     const address = this.#members.others.get(id)
@@ -41,8 +41,8 @@ export class PeerChannels {
   }
 
   /**
-   * Sends a request of this node itself to another node, which does not check its permissions. Rejects with an Error that has
-   * the `code` and `details` of gRPC.
+   * Sends this node's own request to another node, which skips permission checks for it. Rejects with an Error that
+   * has gRPC's `code` and `details`.
    */
   async ask<Request, Response>(
     method: UnaryMethod<Request, Response>,
@@ -70,7 +70,9 @@ export class PeerChannels {
     return method.responseDeserialize(Buffer.from(response))
   }
 
-  /** The transport has lost the connection to this peer. Fails all calls to it. The next call opens a new connection. */
+  /**
+   * Call when the transport loses its connection to a peer. Fails all calls to that peer; the next call reconnects.
+   */
   lost(id: NodeId): void {
     this.#channels.get(id)?.close()
   }
@@ -80,7 +82,10 @@ export class PeerChannels {
   }
 }
 
-/** The error of a call without a response. The outcome is unknown, unless the request certainly did not arrive. */
+/**
+ * Returns the error for a call that got no response. The outcome is unknown, unless the request definitely did not
+ * arrive.
+ */
 export function unreached(why: StreamStatus, leader: NodeId): ErrorDetail {
   const timedOut = why.code === status.DEADLINE_EXCEEDED
   return {

@@ -7,27 +7,28 @@ import { WireError } from '../wire/protobuf.ts'
 
 type Applied = Pick<AppliedLog, 'index' | 'whenReached'>
 
-/** While one side has this much to take, in bytes, the other side has to wait. */
+/** While more than this many bytes are buffered for one side, the other side is paused. */
 const MAX_RELAYED_BYTES = 256 * 1024
 
 /**
- * Passes a client's stream on to the leader, frame by frame, each side no faster than the other one takes it.
+ * Relays a client's stream to the leader frame by frame, with backpressure in both directions.
  *
- * The answer to a write waits until this node has applied the write, too, so that the client finds it here however it asks.
+ * The response to a write is held until this node has applied the write too, so that the client sees it here through
+ * any API.
  */
 export class Relay implements MessageListener {
   readonly #client: IncomingStream
   readonly #leader: MessageStream
   readonly #applied: Applied
-  /** The frames that wait until this node has applied what they answer, and all that came after them. */
+  /** Frames held until this node has applied the writes they acknowledge, and all frames after them. */
   #held: Uint8Array[] = []
   #cancelWait: (() => void) | undefined
-  /** The end of the leader's stream, if it came while frames wait. */
+  /** The end of the leader's stream, if it arrived while frames were held. */
   #ending: { readonly why: StreamStatus | undefined } | undefined
   readonly #toClient: (bytes: Uint8Array) => void
 
   /**
-   * @param toClient sends a message to the client, or drops the client
+   * @param toClient sends a message to the client, or disconnects the client
    * @param dial opens the stream to the leader
    */
   constructor(
@@ -42,30 +43,30 @@ export class Relay implements MessageListener {
     this.#leader = dial(this)
   }
 
-  // ---- what the client does ----
+  // ---- client events ----
 
   toLeader(bytes: Uint8Array): void {
     this.#leader.send(bytes)
     if (this.#leader.unsentBytes > MAX_RELAYED_BYTES) this.#client.pause()
   }
 
-  /** The client has taken a part of what the leader said. */
+  /** Call when the client has consumed some of the leader's frames. */
   clientTook(): void {
     if (this.#client.unsentBytes <= MAX_RELAYED_BYTES) this.#leader.resume()
   }
 
-  /** The client has ended its side. The leader ends the stream once it has answered everything. */
+  /** Call when the client half-closes. The leader ends the stream once it has responded to everything. */
   endOfRequests(): void {
     this.#leader.end()
   }
 
-  /** The client is gone. */
+  /** Call when the client is gone. */
   close(): void {
     this.#cancelWait?.()
     this.#leader.abort()
   }
 
-  // ---- what the leader does ----
+  // ---- leader events ----
 
   message(bytes: Uint8Array): void {
     if (this.#cancelWait !== undefined) {

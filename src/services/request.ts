@@ -9,26 +9,29 @@ import type { ReadAnswer } from '../wire/reads.ts'
 import type { Callers } from './callers.ts'
 import type { MethodName } from './request-meter.ts'
 
-/** With methods rather than properties, so that any Method is a `Method<unknown, unknown>`. */
+/** Declared with methods rather than properties, so that any Method is assignable to `Method<unknown, unknown>`. */
 export interface MethodCodec<Message> {
   encode(message: Message): Uint8Array
   decode(bytes: Uint8Array): Message
 }
 
-/** Something that a node can be asked. Its unary form is what nodes of all releases understand. */
+/** An RPC method of a node. Nodes of all releases understand its unary form. */
 export interface Method<Body, Result> {
-  /** The name in the metrics. Undefined for the methods that administer the cluster. */
+  /** The name used in metrics. Undefined for cluster administration methods. */
   readonly name?: MethodName
   readonly path: string
   readonly request: MethodCodec<Body>
   readonly response: MethodCodec<Result>
-  /** A `read` changes nothing, so it can always be repeated. The body of a `command` is a Command. */
+  /** A `read` changes nothing, so it can always be retried. The body of a `command` is a Command. */
   readonly kind: 'read' | 'command' | 'other'
   /** True for a read whose response can hold many values. */
   readonly mayBeLarge?: boolean
-  /** Runs the request on this node. If that takes the leader, it fails with NOT_LEADER. */
+  /** Runs the request on this node. Fails with NOT_LEADER if it requires the leader and this node is not. */
   execute(request: Request<Body, Result>, node: { store: Store; callers: Pick<Callers, 'hasToken'> }): void
-  /** Returns the error of a write that was applied but did not succeed; undefined if its result is a response. */
+  /**
+   * Returns the error for a write that was applied but did not succeed, or undefined if its result is a normal
+   * response.
+   */
   errorOf?(result: Result, body: Body): ErrorDetail | undefined
 }
 
@@ -36,63 +39,71 @@ export interface Method<Body, Result> {
 export interface Responder<Result> {
   /** True if a read should be refused, because the client has many unread responses. Default: no. */
   readonly congested?: boolean
-  /** The time for which a request waits for a leader, in milliseconds. Default: none, because the client retries. */
+  /** How long a request waits for a leader, in milliseconds. Default: 0, because the client retries. */
   readonly leaderWaitMs?: number
-  /** Given for a stream. Its client follows the leader itself, and gets results as they are. A node's also gets the commit index. */
+  /**
+   * Set for streams, whose clients track the leader themselves and receive results unchanged. A node's stream also
+   * receives the commit index.
+   */
   readonly stream?: 'client' | 'node'
-  /** Given if the call is in the method's unary form. Then a unary call forwards it as it is: both ends may know more than this node. */
+  /**
+   * Set if the call uses the method's unary form. It is then forwarded verbatim, since both ends may know fields that
+   * this node does not.
+   */
   readonly call?: { readonly request: Uint8Array; answer(response: Uint8Array): void }
-  /** Given if large reads wait for the node's response budget in the router. etcd's API has admitted its own already. */
+  /**
+   * Set if large reads must wait in the router for the node's response budget. The etcd API does its own admission.
+   */
   readonly pacing?: Pacing<Result>
   succeeded(result: Result, request: Request<unknown, Result>): void
   failed(error: ErrorDetail, id: number): void
   held?(holding: Holding, id: number): void
 }
 
-/** Follows a large response to its client. */
+/** Tracks the delivery of a large response to its client. */
 export interface Pacing<Result> {
-  /** Like `succeeded`. Calls `sent` when the response has left this process, unless the client goes first. */
+  /** Like `succeeded`. Calls `sent` once the response has left this process, unless the client disconnects first. */
   send(result: Result, request: Request<unknown, Result>, sent: () => void): void
-  /** Calls `run` if the client cancels or disconnects. Returns a function that undoes that. */
+  /** Calls `run` if the client cancels or disconnects. Returns an unsubscribe function. */
   whenGone(run: () => void): () => void
 }
 
-/** A read's place in the response budget. */
+/** A read's slot in the response budget. */
 export interface ReadTurn {
-  /** False if the result must be dropped. Then the request runs again in its turn, or fails. */
+  /** False if the result must be discarded. The request then either runs again when admitted, or fails. */
   isReady(answer: ReadAnswer): boolean
   respond(answer: ReadAnswer): void
-  /** The request has ended without `respond`. */
+  /** Call if the request ends without `respond`. */
   release(): void
 }
 
-/** Takes a request when one attempt at it has ended. */
+/** Receives the outcome of each attempt at a request. */
 export interface Completion {
   succeeded<Result>(request: Request<unknown, Result>, result: Result): void
   failed(request: Request, error: ErrorDetail): void
 }
 
-/** One request, from whichever API, from its arrival to its response. */
+/** A single request from any API, from arrival to response. */
 export class Request<Body = unknown, Result = unknown> implements Pending<Result> {
   readonly method: Method<Body, Result>
   body: Body
   readonly caller: Caller
   readonly responder: Responder<Result>
-  /** Its number on its stream. */
+  /** The request's id within its stream. */
   readonly id: number
-  /** The bytes from which a Command was decoded, if they are in the form of the log. */
+  /** The bytes that a Command was decoded from, if they are in the log's format. */
   readonly bytes: Uint8Array | undefined
   readonly #completion: Completion
 
   user: string | undefined
-  /** The last entry that was applied when the user was authenticated. */
+  /** The applied index at the time the user was authenticated. */
   authenticatedAt = 0
   attempts = 0
-  /** The node to which the current attempt was forwarded. */
+  /** The node that the current attempt was forwarded to. */
   leader: LeaderHint | undefined
-  /** The error that the leader has responded with. The leader has counted it. */
+  /** The error returned by the leader, which has already counted it. */
   leaderError: ErrorDetail | undefined
-  /** The times at which the first and the current attempt began, in milliseconds; 0 while they are not needed. */
+  /** When the first and the current attempt started, in milliseconds, or 0 while not needed. */
   startedAt = 0
   attemptedAt = 0
   confirmedAt = 0

@@ -11,7 +11,7 @@ import { LargeRead, type LargeReadParts } from './large-read.ts'
 import type { RequestObserver } from './observer.ts'
 import { type Completion, type Method, Request, type Responder } from './request.ts'
 
-/** The pause before a request looks for a leader again, in milliseconds. */
+/** The delay before a request checks for a leader again, in milliseconds. */
 const PAUSE_MS = 25
 
 export interface RouterParts extends ForwarderParts {
@@ -19,15 +19,15 @@ export interface RouterParts extends ForwarderParts {
   readonly callers: Pick<Callers, 'userOf' | 'hasToken'>
   readonly observer: RequestObserver
   readonly clock: Clock
-  /** The node's memory for large responses. Default: large reads do not wait. */
+  /** The node's memory budget for large responses. Default: large reads do not wait. */
   readonly budget?: ResponseBudget
 }
 
 /**
- * Takes the requests of all APIs: authenticates each, runs it here or forwards it to the leader, and responds.
+ * Handles requests from all APIs: authenticates each one, runs it locally or forwards it to the leader, and responds.
  *
- * A request that another node has forwarded is never forwarded again, so it cannot go in circles. A write is retried only if it
- * was certainly not executed.
+ * A request forwarded by another node is never forwarded again, so it cannot loop. A write is retried only if it was
+ * definitely not executed.
  */
 export class Router implements Completion {
   readonly observer: RequestObserver
@@ -82,7 +82,8 @@ export class Router implements Completion {
     observer.attempted(request)
     request.attempts++
     const { role, transferring } = replica.status
-    // A command goes straight to the leader, before it is encoded. During a transfer of leadership, it waits here instead.
+    // A command goes straight to the leader, before it is encoded. During a leadership transfer, it waits here
+    // instead.
     const isRemote = role !== 'leader' && !transferring && request.method.kind === 'command'
     const leader = isRemote && mayForward(request) ? replica.leaderHint() : undefined
     if (leader === undefined) request.method.execute(request, this.#node)
@@ -110,7 +111,7 @@ export class Router implements Completion {
     const { code, leader, notExecuted } = error
     if (asked === undefined && code === 'NOT_LEADER' && leader !== undefined && mayForward(request))
       return this.#forward(request, leader)
-    // The leader has changed before it took the request. This node may lead now.
+    // The leader changed before it accepted the request. This node may be the leader now.
     const hasMoved = asked !== undefined && notExecuted && (leader?.term ?? 0) > asked.term
     if (hasMoved && request.attempts === 1) return this.#attempt(request)
     if (method.kind === 'read' && this.#hasOtherUser(request)) return this.#attempt(request)
@@ -125,8 +126,8 @@ export class Router implements Completion {
   }
 
   /**
-   * True if a read was authenticated by an older state than it was served from, and the result would differ now. A node that was
-   * behind may have accepted a revoked password, or not have known a new one.
+   * True if a read was authenticated against an older state than it was served from, and authentication would now
+   * give a different result. A lagging node may have accepted a revoked password, or rejected a new one.
    */
   #hasOtherUser({ caller, authenticatedAt, confirmedAt, leader, user }: Request): boolean {
     const { callers, replica } = this.#parts
@@ -147,7 +148,10 @@ function mayForward({ caller, responder }: Request): boolean {
   return caller.forwarded !== true && responder.stream === undefined
 }
 
-/** True if nothing was done, because there is no leader. An error with a reason is final: there is nothing to wait for. */
+/**
+ * True if nothing was done because there is no leader. An error with a reason is final, so there is no point in
+ * waiting.
+ */
 export function isForLackOfLeader({ code, reason, notExecuted }: ErrorDetail, isRead: boolean): boolean {
   return (notExecuted || isRead) && reason === undefined && (code === 'NOT_LEADER' || code === 'UNAVAILABLE')
 }

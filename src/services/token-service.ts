@@ -7,7 +7,7 @@ import { tokenFor } from '../wire/token.ts'
 import { issueTokenRequest, issueTokenResponse, type IssueTokenResponse } from '../wire/unary/rights.ts'
 import type { Callers } from './callers.ts'
 
-/** The users in force, and the reason if this node's are not the cluster's. */
+/** The current users, and the reason, if any, why this node's copy cannot be trusted. */
 interface TokenSource {
   readonly rights: Rights
   readonly standing: { readonly refusal: ErrorDetail | undefined }
@@ -17,9 +17,9 @@ const DEFAULT_SECONDS = 12 * 3600
 export const MOST_TOKEN_SECONDS = 30 * 24 * 3600
 
 /**
- * `Kv.IssueToken`. Each node makes tokens without asking the others, from the users that it knows.
+ * `Kv.IssueToken`. Each node issues tokens on its own, based on the users it knows.
  *
- * @param failed called with the reason if a call fails
+ * @param failed called with the error if a call fails
  */
 export function tokenHandler(
   source: TokenSource,
@@ -44,9 +44,10 @@ async function issue(
   if (typeof seconds === 'string') return invalid(seconds)
   const { refusal } = source.standing
   if (refusal !== undefined) return refusal
-  // From before the check. If the password is changed meanwhile, the token must end with the old one.
+  // Read before the check: if the password changes in the meantime, the token must become invalid along with the old
+  // password.
   const { rights } = source
-  // A node may do everything, but it is no user.
+  // A node has every permission, but is not a user.
   const name = call.isNode ? undefined : await callers.userOf(call)
   if (rights.table.users.length === 0) return invalid('cannot issue a token: this cluster has no users')
   const stored = name === undefined ? undefined : rights.user(name)?.password
@@ -58,7 +59,7 @@ async function issue(
   return { token: tokenFor(name, stored, expiresAtMs), expiresAtMs }
 }
 
-/** Returns the time for which a token is wanted, or the fault of the request. */
+/** Returns the requested token lifetime in seconds, or an error message if the request is invalid. */
 function wantedSeconds(request: Uint8Array): number | string {
   try {
     const { ttlSeconds } = issueTokenRequest.decode(request)

@@ -10,7 +10,7 @@ import type { Router } from './router.ts'
 
 type Applied = Pick<AppliedLog, 'index'>
 
-/** The handlers of unary methods, by path. */
+/** Returns the handlers for unary methods, keyed by path. */
 export function unaryHandlers(
   router: Router,
   applied: Applied,
@@ -70,7 +70,7 @@ class UnaryResponder implements Responder<unknown>, Pacing<unknown> {
   succeeded(result: unknown, { index, method }: Request): void {
     const response = method.response.encode(result)
     if (!this.call.forwarded || index === 0) return this.call.answer(response)
-    // The node that has forwarded a write waits until it has applied it, too.
+    // The node that forwarded a write waits until it has applied the write too.
     const trailers = encodeHeaders([
       ['grpc-status', '0'],
       [APPLIED_TRAILER, String(this.#applied.index)],

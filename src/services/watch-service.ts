@@ -13,18 +13,18 @@ export interface WatchHandlerParts {
   readonly watches: Watches
   readonly callers: Pick<Callers, 'userOf' | 'expiryOf'>
   readonly limits: RequestLimits
-  /** Returns the cluster of this node. */
+  /** Returns the ids of this node's cluster. */
   readonly cluster: () => ClusterIds
 }
 
-/** `Kv.Watch`: a stream for each watch. Every node serves them from its own state. */
+/** `Kv.Watch`: one stream per watch. Every node serves watches from its local state. */
 export function watchHandler(parts: WatchHandlerParts): StreamHandler {
   return (client) => client.hear(new WatchStream(parts, client))
 }
 
 /**
- * Nothing more is sent to a watch while this much waits for it, in bytes. Others of the same client may read on, so this is
- * far below what may wait for a client.
+ * Sending to a watch pauses while more than this many bytes are buffered for it. The client's other watches may still
+ * be reading, so this is far below the per-client limit.
  */
 const MOST_UNSENT_BYTES = 1024 * 1024
 
@@ -34,7 +34,7 @@ class WatchStream implements IncomingListener, WatchSink {
   #watch: OpenWatch | undefined
   #hasAsked = false
   #isClosed = false
-  /** The end of the token with which the client asks, in milliseconds since 1970. */
+  /** When the client's token expires, in milliseconds since the Unix epoch. */
   #expiresAtMs = Infinity
   user: string | undefined
 
@@ -71,7 +71,10 @@ class WatchStream implements IncomingListener, WatchSink {
     }
   }
 
-  /** If the client follows a cluster, names that of this node. Returns false if it is another one: then the client was refused. */
+  /**
+   * If the client tracks a cluster id, sends it this node's. Returns false if they differ, in which case the client
+   * has been refused.
+   */
   #introduce(followed: Uint8Array | undefined): boolean {
     if (followed === undefined) return true
     const cluster = this.#parts.cluster()
@@ -89,7 +92,7 @@ class WatchStream implements IncomingListener, WatchSink {
     this.#watch?.drained()
   }
 
-  /** The client has nothing more to ask. It still reads. */
+  /** The client has half-closed the stream, but is still reading. */
   ended(): void {}
 
   closed(): void {
@@ -97,7 +100,7 @@ class WatchStream implements IncomingListener, WatchSink {
     this.#watch?.close()
   }
 
-  // ---- the way to the client ----
+  // ---- sending to the client ----
 
   get connection(): unknown {
     return this.#client.connection
@@ -109,7 +112,7 @@ class WatchStream implements IncomingListener, WatchSink {
 
   send(message: Uint8Array): void {
     const isOver = this.#expiresAtMs !== Infinity && Date.now() >= this.#expiresAtMs
-    // The client connects again, and gets the error that its token has expired.
+    // The client reconnects and then gets a token-expired error.
     if (isOver) this.#client.end()
     else this.#client.send(message)
   }
@@ -124,7 +127,7 @@ class WatchStream implements IncomingListener, WatchSink {
   }
 }
 
-/** Why a client that follows a cluster cannot watch this one; undefined if it can. */
+/** Returns the error if a client that expects the given cluster cannot watch this one; otherwise undefined. */
 function refusalFor(followed: Uint8Array, { clusterId, ancestors }: ClusterIds): ErrorDetail | undefined {
   const isFollowed = (id: Uint8Array): boolean => Buffer.compare(id, followed) === 0
   if (followed.length === 0 || isFollowed(clusterId)) return undefined
