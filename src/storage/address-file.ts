@@ -1,20 +1,19 @@
 import { decodeChecked, encodeChecked } from './checked-file.ts'
 import type { Disk } from './disk.ts'
 
-/** The name of the file. */
 export const ADDRESS_FILE = 'address'
 
-/** Remembers durably the address at which the cluster knows this node. */
+/** Persists the address by which the cluster knows this node. */
 export interface AddressMemory {
-  /** Undefined if nothing is remembered yet. */
+  /** Undefined if no address has been saved yet. */
   readonly address: string | undefined
-  /** Resolves when the address is durable. Rejects with DiskError or DiskFullError. */
+  /** Resolves once the address is durable. Rejects with DiskError or DiskFullError. */
   remember(address: string): Promise<void>
 }
 
 /**
- * The file with that address. If it is missing or broken, the node counts as not having moved. If it has, the others only find it
- * if their own settings have its new address.
+ * Stores the address in a file. If the file is missing or corrupt, the node is assumed not to have moved. If it did
+ * move, its peers can only find it if their own settings list the new address.
  */
 export class AddressFile implements AddressMemory {
   readonly #disk: Disk
@@ -39,13 +38,13 @@ export class AddressFile implements AddressMemory {
   remember(address: string): Promise<void> {
     if (address === this.#address) return this.#writing
     this.#address = address
-    // One write at a time, because all of them use the same temporary file.
+    // Writes are serialized because they share a temporary file.
     const written = this.#writing.then(() => this.#disk.replaceFile(ADDRESS_FILE, encodeChecked(address)))
     this.#writing = written.catch(() => undefined)
     return written
   }
 
-  /** Resolves when all writes have ended. */
+  /** Resolves once all pending writes have finished. */
   async close(): Promise<void> {
     await this.#writing
   }

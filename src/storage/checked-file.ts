@@ -1,15 +1,15 @@
 import { crc32 } from 'node:zlib'
 
 /**
- * Encodes a small file that people can read and that shows whether it was changed: a line of JSON, and a line with
- * the CRC32 of the first.
+ * Encodes a small, human-readable file in which changes can be detected: one line of JSON, followed by a line with
+ * its CRC32.
  */
 export function encodeChecked(value: unknown): Uint8Array {
   const line = JSON.stringify(value)
   return Buffer.from(`${line}\ncrc32 ${checksumOf(line)}\n`, 'utf8')
 }
 
-/** Decodes the value of a checked file; undefined if the bytes were changed, or are no such file. */
+/** Decodes a file written by `encodeChecked`. Returns undefined if it was modified or has a different format. */
 export function decodeChecked(bytes: Uint8Array): unknown {
   const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('utf8')
   const end = text.indexOf('\n')
@@ -18,7 +18,7 @@ export function decodeChecked(bytes: Uint8Array): unknown {
   try {
     return JSON.parse(line)
   } catch {
-    return undefined // Somebody has put the right checksum under something else.
+    return undefined // The checksum is valid, but the line is not JSON.
   }
 }
 

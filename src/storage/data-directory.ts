@@ -26,22 +26,26 @@ import { StartsFile, type StartMemory } from './starts-file.ts'
 import { STATE, StateDirectories } from './state/state-directories.ts'
 import type { StateStore } from './state/state-store.ts'
 
-/** The names of the log's database and of the first state's database. */
+/** The database names of the log and the initial state. */
 export const LOG = 'log'
 export const FIRST_STATE = `${STATE}1`
 
-/** The write buffer is large so that appends do not wait while LevelDB writes and sorts tables. */
+/** The write buffer is large so that appends do not stall while LevelDB flushes and compacts tables. */
 export const LOG_OPTIONS = { writeBufferSize: 8 * 1024 * 1024, cacheSize: 8 * 1024 * 1024 }
 
 export interface DataDirectoryOptions extends IdentityExpected {
   readonly clock: Clock
-  /** Draws the incarnation at the first start, and the random number of each start. Default: a random number. */
+  /**
+   * Generates the incarnation on the first start, and the random number that identifies each start. Default: random.
+   */
   readonly drawIncarnation?: () => number
-  /** Finds the cluster that a new node joins. Called only at the first start. Default: the node founds a cluster. */
+  /**
+   * Finds the cluster for a new node to join. Only called on the first start. Default: the node founds a new cluster.
+   */
   readonly join?: (() => Promise<ClusterToJoin>) | undefined
 }
 
-/** A node's data directory. It is open, and locked against other processes. */
+/** A node's data directory, open and locked against other processes. */
 export interface DataDirectory {
   readonly path: string
   readonly identity: Identity
@@ -49,38 +53,43 @@ export interface DataDirectory {
   readonly firstStart: boolean
   /** Not open yet: opening it needs the state's applied index, so the state machine must be restored first. */
   readonly logStore: LogStore
-  /** The store of the state in force, open. `replaceState` changes it. */
+  /** The open store of the current state. `replaceState` swaps it. */
   readonly stateStore: StateStore
-  /** An unused name, for a state that is built beside the one in force. */
+  /** Returns an unused name for a state that is built alongside the current one. */
   newStateName(): string
   /**
-   * Switches to another state, which the log already names as the one in force. Opens it, waits until `take` has
-   * switched to it, then closes the old state and removes it.
+   * Switches to another state, which the log must already record as current. Opens it, waits for `adopt` to switch
+   * over, then closes and removes the old state.
    */
   replaceState(name: string, take: (store: StateStore) => Promise<void>): Promise<void>
-  /** Removes a state that is not in force. */
+  /** Removes a state other than the current one. */
   removeState(name: string): Promise<void>
-  /** Begins to build a state from a snapshot. Throws SnapshotError if `meta` is invalid. */
+  /** Starts building a state from a snapshot. Throws SnapshotError if `meta` is invalid. */
   buildState(name: string, meta: Uint8Array): Promise<SnapshotBuilder>
   /** The incarnation of every peer that this node has ever accepted. */
   peerIncarnations(): ReadonlyMap<NodeId, number>
-  /** Resolves when the peer's incarnation is durable. Rejects with DiskError or DiskFullError. */
+  /** Resolves once the peer's incarnation is durable. Rejects with DiskError or DiskFullError. */
   rememberPeer(id: NodeId, incarnation: number): Promise<void>
   readonly starts: StartMemory
-  /** The address of this node for others. */
+  /** The address at which peers reach this node. */
   readonly address: AddressMemory
-  /** Marks the directory as unusable, so that no node starts on it again. Rejects with DiskError or DiskFullError. */
+  /**
+   * Marks the directory as unusable, so that no node will start on it again. Rejects with DiskError or DiskFullError.
+   */
   giveUp(why: OlderCopyError): Promise<void>
-  /** The free space of the file system. Rejects with DiskError if it cannot be determined. */
+  /** Returns the file system's free space. Rejects with DiskError if it cannot be determined. */
   space(): Promise<DiskSpace>
-  /** The size of the log's and the state's files. Rejects with DiskError if they cannot be read. */
+  /** Returns the size of the log and state files. Rejects with DiskError if they cannot be read. */
   usage(): Promise<DirectoryUsage>
-  /** Checks the log's files, slowly. Rejects with DamagedDataError or DiskError. Absent if the log has no files. */
+  /**
+   * Verifies the log's files at a throttled rate. Rejects with DamagedDataError or DiskError. Absent if the log has
+   * no files.
+   */
   verifyLogFiles?(pace: (bytes: number) => Promise<void>): Promise<void>
   close(): Promise<void>
 }
 
-/** The disk space that a data directory takes, in bytes. */
+/** The disk space used by a data directory, in bytes. */
 export interface DirectoryUsage {
   readonly logBytes: number
   /** Includes a state that is being built from a snapshot. */
@@ -88,12 +97,12 @@ export interface DirectoryUsage {
 }
 
 /**
- * Opens a node's data directory. The first time, creates it: log, mark and state, and the identity last. So a directory
- * with an identity is complete, and one without has never been used.
+ * Opens a node's data directory, creating it on the first start: first the log, mark and state, then the identity. A
+ * directory with an identity is therefore complete, and one without has never been used.
  *
- * Throws DamagedDataError if something is missing or broken. Throws WrongDirectoryError if the directory belongs to
- * another node or cluster, has another format version, or is in use. Throws OlderCopyError if a peer has found out that
- * it is an older copy. Also throws DiskError and DiskFullError.
+ * Throws DamagedDataError if anything is missing or corrupt. Throws WrongDirectoryError if the directory belongs to
+ * another node or cluster, has a different format version, or is in use. Throws OlderCopyError if a peer has detected
+ * that it is an older copy. Also throws DiskError and DiskFullError.
  */
 export async function openDataDirectory(disk: Disk, options: DataDirectoryOptions): Promise<DataDirectory> {
   const before = await readIdentity(disk, options)
@@ -104,7 +113,7 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
     const createIfMissing = before === undefined
     const database = await disk.openDatabase(LOG, { ...LOG_OPTIONS, createIfMissing })
     opened.push(database)
-    // From here on, LevelDB's lock keeps other processes out. One of them may just have created the directory.
+    // From here on, LevelDB's lock keeps other processes out, but one of them may have just created the directory.
     const identity = before ?? (await readIdentity(disk, options))
     if (identity === undefined) await assertUnused(disk, database)
     const mark = await Mark.open(disk)
@@ -167,7 +176,7 @@ async function usageOf(disk: Disk): Promise<DirectoryUsage> {
   return { logBytes, stateBytes: stateSizes.reduce((sum, size) => sum + size, 0) }
 }
 
-/** A directory without an identity must be new, or left over from a first start that did not finish. */
+/** A directory without an identity must be new, or left over from an interrupted first start. */
 async function assertUnused(disk: Disk, database: Database): Promise<void> {
   const mark = await Mark.read(disk)
   const state = readState(database, disk.path)
@@ -184,8 +193,8 @@ async function assertEmpty(disk: Disk, stateStore: StateStore): Promise<void> {
 }
 
 /**
- * Compares the state machine's checkpoint with the log, which was opened with `state.index` as its anchor. The
- * checkpoint may lag behind the log but must not contradict it. Throws DamagedDataError.
+ * Checks the state machine's checkpoint against the log, which was opened with `state.index` as its anchor. The
+ * checkpoint may lag behind the log, but must not contradict it. Throws DamagedDataError.
  */
 export function checkAnchor(state: LogPosition, recovered: RecoveredLog, path: string): void {
   const { anchor, boundary, last } = recovered

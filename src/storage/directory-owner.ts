@@ -14,8 +14,9 @@ export interface Owner {
 }
 
 /**
- * Runs work on a stopped node's directory, then gives its owner the files that root created, even if the work failed. Merely
- * opening LevelDB creates files, which the node could not open. Leaves a directory alone that is not a node's.
+ * Runs `work` on a stopped node's directory, then transfers any files that root created to the directory's owner,
+ * even if `work` failed. Merely opening LevelDB creates files, which the node would otherwise be unable to open.
+ * Directories that do not belong to a node are left alone.
  */
 export async function keepingOwner<T>(directory: string, work: () => Promise<T>): Promise<T> {
   const owner = isNodeDirectory(directory) ? otherOwnerOf(directory) : undefined
@@ -26,32 +27,35 @@ export async function keepingOwner<T>(directory: string, work: () => Promise<T>)
   }
 }
 
-/** True if a directory has files of a node. `log` alone is too common a name. */
+/** True if a directory contains a node's files. The name `log` is too common to count by itself. */
 export function isNodeDirectory(directory: string): boolean {
   return [IDENTITY_FILE, MARK_FILE, join(LOG, 'CURRENT')].some((name) => existsSync(join(directory, name)))
 }
 
-/** The owner of a directory; undefined unless this process is root and the owner is not. */
+/** Returns the directory's owner if this process is root and the owner is not; otherwise undefined. */
 export function otherOwnerOf(directory: string): Owner | undefined {
   if (process.geteuid?.() !== ROOT) return undefined
-  // A volume may belong to root, and let the node write through its group.
+  // A volume may be owned by root, with the node writing to it through group permissions.
   return [statSync(directory), lstatSync(join(directory, LOG), { throwIfNoEntry: false })].find(
     (stats) => stats !== undefined && stats.uid !== ROOT,
   )
 }
 
-/** Gives an owner everything that root has in a directory. The directory may be a link; links inside it are not followed. */
+/**
+ * Transfers everything that root owns in a directory to `owner`. The directory may be a symlink, but symlinks inside
+ * it are not followed.
+ */
 export function giveTo(owner: Owner | undefined, directory: string): void {
   if (owner === undefined) return
   const visit = (path: string): void => {
     try {
       const stats = lstatSync(path)
-      // A file with a second hard link may be one of root's from elsewhere.
+      // A file with multiple hard links may be a root-owned file from elsewhere.
       const isOwn = stats.isDirectory() || (stats.isFile() && stats.nlink === 1)
       if (isOwn && stats.uid === ROOT) lchownSync(path, owner.uid, owner.gid)
       if (stats.isDirectory()) visitAll(path)
     } catch (error) {
-      // If the node turned out to be running, its files come and go.
+      // If the node turns out to be running, its files can disappear at any time.
       if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
     }
   }

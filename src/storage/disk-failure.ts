@@ -1,14 +1,14 @@
 import { DamagedDataError, DiskError, DiskFullError, StopError, WrongDirectoryError } from '../errors.ts'
 
-/** The code and message of an error from the operating system or LevelDB, unwrapped if abstract-level wrapped it. */
+/** The code and message of an operating system or LevelDB error, without abstract-level's wrapper. */
 interface Failure {
   readonly code: string
   readonly message: string
 }
 
 /**
- * Turns a failed write into the error that stops the node: DiskFullError if no space is left, otherwise DiskError.
- * Nobody knows how much of the data was written.
+ * Converts a failed write into the error that stops the node: DiskFullError if the disk is full, otherwise DiskError.
+ * There is no way to know how much of the data was written.
  */
 export function writeFailure(error: unknown, what: string): StopError {
   if (error instanceof StopError) return error
@@ -21,7 +21,10 @@ export function writeFailure(error: unknown, what: string): StopError {
   return new DiskError(`${what}: ${failure.message}`, { cause: error })
 }
 
-/** Turns a failed read into DamagedDataError if LevelDB found its files broken or missing, otherwise into DiskError. */
+/**
+ * Converts a failed read into DamagedDataError if LevelDB found its files corrupt or missing, and into DiskError
+ * otherwise.
+ */
 export function readFailure(error: unknown, what: string): StopError {
   if (error instanceof StopError) return error
   const failure = failureOf(error)
@@ -30,8 +33,9 @@ export function readFailure(error: unknown, what: string): StopError {
 }
 
 /**
- * Turns the failure to open a database into WrongDirectoryError if another process has it open, DamagedDataError if its
- * files are broken or missing, DiskFullError (LevelDB writes when it opens), or else DiskError.
+ * Converts a failure to open a database into WrongDirectoryError if another process has it open, DamagedDataError if
+ * its files are corrupt or missing, DiskFullError if the disk is full (LevelDB writes on open), and DiskError
+ * otherwise.
  */
 export function openFailure(error: unknown, location: string): StopError {
   if (error instanceof StopError) return error
@@ -47,7 +51,7 @@ export function openFailure(error: unknown, location: string): StopError {
   return readFailure(error, what)
 }
 
-/** Makes a DamagedDataError that says what is damaged and where, and what to do about it. */
+/** Creates a DamagedDataError that describes the damage and what to do about it. */
 export function damaged(whatAndWhere: string, cause?: unknown): DamagedDataError {
   return new DamagedDataError(
     `${whatAndWhere}. The node will not serve damaged data. ` + 'Run `balsa recover --data DIR` for a diagnosis and repair options; ' + 'keep the directory for inspection until then.',
@@ -66,7 +70,7 @@ function isDamage(failure: Failure): boolean {
 
 function failureOf(error: unknown): Failure {
   if (!(error instanceof Error)) return { code: '', message: String(error) }
-  // abstract-level only says "Database failed to open". The cause has LevelDB's own message.
+  // abstract-level only reports "Database failed to open". LevelDB's own message is in the cause.
   if (error.cause instanceof Error) return failureOf(error.cause)
   const code: unknown = 'code' in error ? error.code : undefined
   return { code: typeof code === 'string' ? code : '', message: error.message }

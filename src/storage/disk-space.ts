@@ -3,9 +3,9 @@ import { statfs } from 'node:fs/promises'
 import { promisify } from 'node:util'
 import type { DiskSpace } from './disk.ts'
 
-/** The system's answer about a file system. Newer versions of Node.js also have `frsize`, the size of a block. */
+/** The result of `statfs`. Newer Node.js versions also report `frsize`, the block size. */
 interface FileSystem {
-  /** On Linux, the best size of a transfer. Elsewhere, and on most disks, also the size of a block. */
+  /** On Linux, the optimal transfer size. Elsewhere, and on most disks, this is also the block size. */
   readonly bsize: number
   readonly frsize?: number
   readonly blocks: number
@@ -15,12 +15,12 @@ interface FileSystem {
 /** Blocks are rarely smaller. */
 const USUAL_BLOCK_BYTES = 4096
 
-/** The program that tells the size of a block has this long, in milliseconds. */
+/** The timeout for the `stat` command that reports the block size. */
 const ASKING_MS = 5000
 
 export interface SpaceParts {
   readonly statfs: (path: string) => Promise<FileSystem>
-  /** Returns the size of a block on the file system of a path. Rejects if that cannot be found. */
+  /** Returns the block size of the file system that contains `path`. Rejects if it cannot be determined. */
   readonly blockBytes: (path: string, system: Pick<FileSystem, 'bsize'>) => Promise<number>
 }
 
@@ -33,7 +33,7 @@ const SYSTEM: SpaceParts = {
   },
 }
 
-/** Finds the free space of the file system that a directory is on. */
+/** Measures the free space of the file system that contains a directory. */
 export class SpaceFinder {
   readonly #path: string
   readonly #parts: SpaceParts
@@ -44,7 +44,7 @@ export class SpaceFinder {
     this.#parts = parts
   }
 
-  /** Rejects with the error of the system. */
+  /** Rejects with the underlying system error. */
   async space(): Promise<DiskSpace> {
     const { bsize, frsize, blocks, bavail } = await this.#parts.statfs(this.#path)
     const blockBytes = frsize ?? (await (this.#blockBytes ??= this.#find(bsize)))
@@ -54,8 +54,9 @@ export class SpaceFinder {
   }
 
   /**
-   * The size of a block where Node.js does not tell it. On the mounts of Docker Desktop, it is a 256th of `bsize`. If it cannot be found,
-   * the usual size counts: too little free space has writes refused, too much has the disk run full.
+   * Determines the block size when Node.js does not report it. On Docker Desktop mounts, it is 1/256 of `bsize`.
+   * Falls back to the default size, because underestimating free space only rejects writes, while overestimating it
+   * fills the disk.
    */
   async #find(bsize: number): Promise<number> {
     if (bsize <= USUAL_BLOCK_BYTES) return bsize

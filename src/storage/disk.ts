@@ -1,15 +1,18 @@
 /**
- * The disk as storage sees it: one directory with ordered key-value databases and small plain files. A simulation
- * can put a disk of its own in its place.
+ * The storage layer's view of the disk: one directory containing ordered key-value databases and small plain files. A
+ * simulation can substitute its own implementation.
  */
 export interface Disk {
-  /** The path of the directory, for messages. */
+  /** The directory's path, for error messages. */
   readonly path: string
-  /** Throws if it does not exist and `createIfMissing` is false. LevelDB alone would leave an empty folder. */
+  /**
+   * Throws if the database does not exist and `createIfMissing` is false. LevelDB itself would leave an empty
+   * directory behind.
+   */
   openDatabase(name: string, options: DatabaseOptions): Promise<Database>
   /**
-   * Checks every file of a database, which may be open at the same time. Rejects with DamagedDataError, which names the
-   * file, or DiskError. Absent if the disk has no files.
+   * Verifies every file of a database, which may be open. Rejects with DamagedDataError, naming the file, or
+   * DiskError. Absent if the disk has no files.
    *
    * @param options.pace called with the number of bytes about to be read; resolves when they may be read
    */
@@ -17,31 +20,31 @@ export interface Disk {
     name: string,
     options: { readonly pace: (bytes: number) => Promise<void> },
   ): Promise<unknown>
-  /** The names of databases and files in the directory. */
+  /** Lists the databases and files in the directory. */
   list(): Promise<string[]>
-  /** Reads a whole file; undefined if it does not exist. */
+  /** Reads an entire file. Returns undefined if it does not exist. */
   readFile(name: string): Promise<Uint8Array | undefined>
   /**
-   * Replaces a whole file. After a crash, either the old or the new file is there. The steps: write a temporary file,
-   * fsync, rename, fsync of the directory.
+   * Replaces a file atomically, so a crash leaves either the old or the new version: writes a temporary file, syncs
+   * it, renames it, and syncs the directory.
    */
   replaceFile(name: string, content: Uint8Array): Promise<void>
-  /** Opens a file of fixed slots, to be written in place. If it is missing, creates it with `size` zero bytes. */
+  /** Opens a file of fixed-size slots for writing in place. If it is missing, creates it with `size` zero bytes. */
   openSlotFile(name: string, size: number): Promise<SlotFile>
   /**
-   * Makes all of a closed database durable: the contents of its files, and their names. A synced write alone does not
-   * save the name of a file that LevelDB began after it last synced the folder.
+   * Makes a closed database fully durable, including its directory entries. A synced write alone does not persist the
+   * name of a file that LevelDB created after it last synced the directory.
    */
   syncDatabase(name: string): Promise<void>
-  /** Removes a database with all its files. */
+  /** Removes a database and all its files. */
   removeDatabase(name: string): Promise<void>
-  /** The free space of the file system. Rejects with DiskError if it cannot be determined. */
+  /** Returns the file system's free space. Rejects with DiskError if it cannot be determined. */
   space(): Promise<DiskSpace>
   /** The total size of a database's files in bytes; 0 if it does not exist. */
   databaseBytes(name: string): Promise<number>
 }
 
-/** The space that this process may still use on a file system, and the file system's size, in bytes. */
+/** The space available to this process on a file system, and the file system's total size, in bytes. */
 export interface DiskSpace {
   readonly freeBytes: number
   readonly totalBytes: number
@@ -55,16 +58,16 @@ export interface DatabaseOptions {
 
 /** A file written in place. */
 export interface SlotFile {
-  /** Writes to the page cache: this survives a crash of the process, but maybe not a power loss. */
+  /** Writes to the page cache, so the data survives a process crash but not necessarily a power loss. */
   write(offset: number, bytes: Uint8Array): void
-  /** Makes everything written durable (fdatasync). */
+  /** Makes all previous writes durable (fdatasync). */
   sync(): Promise<void>
   close(): Promise<void>
 }
 
 /**
- * The part of abstract-level's interface that storage uses, with bytes as keys and values.
- * A write is durable only if it is `sync`. It does not make earlier writes durable.
+ * The subset of the abstract-level interface that storage uses, with binary keys and values. A write is only durable
+ * if `sync` is set, and it does not make earlier writes durable.
  */
 export interface Database {
   getSync(key: Uint8Array): Uint8Array | undefined
@@ -74,16 +77,19 @@ export interface Database {
   /** A view of the current contents. */
   snapshot(): DatabaseSnapshot
   /**
-   * Frees the space of what was deleted between two keys. LevelDB alone may keep it for a long time if nothing is
-   * written there any more. Other operations go on meanwhile.
+   * Reclaims the space of deleted data between two keys. Left to itself, LevelDB may keep it for a long time if that
+   * range is no longer written to. Other operations continue in the meantime.
    */
   compactRange(from: Uint8Array, upTo: Uint8Array): Promise<void>
-  /** About how many bytes of the database's tables lie between two keys, with what was deleted but not freed yet. */
+  /**
+   * The approximate size in bytes of the table data between two keys, including deleted data that has not been
+   * reclaimed.
+   */
   approximateSize(from: Uint8Array, to: Uint8Array): Promise<number>
   close(): Promise<void>
 }
 
-/** The contents of a database at one moment, unaffected by later writes. */
+/** A point-in-time view of a database, unaffected by later writes. */
 export interface DatabaseSnapshot {
   get(key: Uint8Array): Promise<Uint8Array | undefined>
   iterator(range: DatabaseRange): DatabaseIterator
@@ -94,7 +100,7 @@ export interface DatabaseSnapshot {
 export interface DatabaseBatch {
   put(key: Uint8Array, value: Uint8Array): this
   del(key: Uint8Array): this
-  /** Atomic. */
+  /** Writes the batch atomically. */
   write(options: { sync: boolean }): Promise<void>
 }
 
@@ -105,12 +111,12 @@ export interface DatabaseRange {
   readonly lte?: Uint8Array
   readonly reverse?: boolean
   readonly limit?: number
-  /** Asks for keys only. The values may be missing, and long ones are not read. */
+  /** Reads only keys. Values may be omitted, and large ones are not read. */
   readonly keysOnly?: boolean
 }
 
 export interface DatabaseIterator {
-  /** Up to `count` entries; an empty array at the end. */
+  /** Returns up to `count` entries, or an empty array at the end. */
   nextv(count: number): Promise<[Uint8Array, Uint8Array][]>
   close(): Promise<void>
 }

@@ -2,8 +2,9 @@ import { type FileHandle, open } from 'node:fs/promises'
 import { join } from 'node:path'
 
 /**
- * The cache of the drive that a LevelDB database is on. On macOS, `fsync` only hands the data to the drive, which may lose it if the power
- * fails, and LevelDB asks for no more. Node.js does (F_FULLFSYNC), and that empties the whole cache, whatever file it is asked of.
+ * The write cache of the drive that holds a LevelDB database. On macOS, `fsync` only hands data to the drive, which
+ * may lose it in a power failure, and that is all LevelDB does. Node.js uses F_FULLFSYNC, which flushes the entire
+ * cache no matter which file it is called on.
  */
 export class DriveCache {
   readonly #location: string
@@ -13,9 +14,9 @@ export class DriveCache {
     this.#location = location
   }
 
-  /** Resolves when the drive has written what it was given. Rejects with the error of the system. */
+  /** Resolves once the drive has persisted everything in its cache. Rejects with the underlying system error. */
   async empty(): Promise<void> {
-    // LevelDB may replace this file meanwhile. The old one is as good.
+    // LevelDB may replace this file later, but the old handle works just as well.
     this.#file ??= open(join(this.#location, 'CURRENT'), 'r')
     await (await this.#file).sync()
   }

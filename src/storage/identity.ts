@@ -10,13 +10,16 @@ import type { Disk } from './disk.ts'
 
 export const IDENTITY_FILE = 'identity'
 
-/** The format of data directories that this version reads and writes. Since 3, the state consists of rows of changes. */
+/**
+ * The data directory format that this version reads and writes. Since version 3, the state consists of rows of
+ * changes.
+ */
 export const FORMAT_VERSION = 3
 
-/** The format before it. A node's start migrates such a directory: see `migration/migrate.ts`. */
+/** The previous format. A node migrates such a directory at startup; see `migration/migrate.ts`. */
 export const DIRECTORY_WITH_PACKS = 2
 
-/** The owner of a data directory. Written once, as the last step of the first start. */
+/** Identifies the node that owns a data directory. Written once, as the last step of the first start. */
 export interface Identity {
   readonly formatVersion: number
   readonly clusterName: string
@@ -25,20 +28,23 @@ export interface Identity {
   /** The ids of the initial members, sorted. */
   readonly members: readonly NodeId[]
   readonly nodeId: NodeId
-  /** The configuration that the cluster had when this node joined it. Undefined if the node is a founder. */
+  /** The cluster's configuration when this node joined. Undefined if the node is a founder. */
   readonly joined: Configuration | undefined
-  /** True if the directory was made into a new cluster of its node alone. Its founders are those of the old cluster. */
+  /**
+   * True if the directory was turned into a new single-node cluster. Its configured founders are still the old
+   * cluster's.
+   */
   readonly alone: boolean
-  /** Drawn at random at the first start (52 bits, never 0), so that peers notice if a directory was wiped. */
+  /** Chosen at random on the first start (52 bits, never 0), so that peers notice if the directory was wiped. */
   readonly incarnation: number
 }
 
-/** A cluster that a new node is to join, as one of its members describes it. */
+/** The cluster that a new node will join, as described by one of its members. */
 export interface ClusterToJoin extends Pick<Identity, 'clusterName' | 'clusterId'> {
   readonly configuration: Configuration
 }
 
-/** A cluster as a new node needs to know it, from the answer of its leader. */
+/** Extracts what a new node needs to know about a cluster from the leader's response. */
 export function clusterToJoin({ clusterId, clusterName, members }: MembersResponse): ClusterToJoin {
   const idsOf = (voters: boolean): NodeId[] =>
     members.filter(({ voter }) => voter === voters).map(({ id }) => id)
@@ -52,7 +58,7 @@ export function clusterToJoin({ clusterId, clusterName, members }: MembersRespon
   }
 }
 
-/** The identity with which a node wants to start. */
+/** The identity that a starting node expects its directory to have. */
 export interface IdentityExpected {
   readonly nodeId: NodeId
   readonly clusterName: string
@@ -61,11 +67,11 @@ export interface IdentityExpected {
 }
 
 /**
- * The cluster's id: the first 16 bytes of SHA-256 over its name and the ids of its initial members, in any
- * order. Addresses are left out, so that they may change.
+ * Computes the cluster id: the first 16 bytes of the SHA-256 of the cluster name and the initial member ids, which
+ * may be in any order. Addresses are excluded so that they can change.
  */
 export function clusterIdOf(name: string, memberIds: readonly NodeId[]): Uint8Array {
-  // JSON keeps the ids apart: ["a,b"] is not ["a", "b"].
+  // JSON keeps the ids unambiguous: ["a,b"] differs from ["a", "b"].
   const text = JSON.stringify([name, ...sorted(memberIds)])
   return createHash('sha256').update(text, 'utf8').digest().subarray(0, 16)
 }
@@ -77,9 +83,9 @@ export function drawIncarnation(): number {
 }
 
 /**
- * Makes the identity of a new directory.
+ * Creates the identity for a new directory.
  *
- * @param joins the cluster that the node joins. Default: it founds one with the expected members.
+ * @param toJoin the cluster that the node joins. Default: it founds a new one with the expected members.
  */
 export function newIdentity(
   { nodeId, clusterName, members }: IdentityExpected,
@@ -101,8 +107,8 @@ export function newIdentity(
 }
 
 /**
- * The identity with which a node goes on alone, as a new cluster. Its cluster id must be random, so old members and the new cluster
- * refuse each other.
+ * Returns the identity with which a node continues as a new single-node cluster. The cluster id must be random, so
+ * that the old members and the new cluster reject each other.
  */
 export function identityAlone(
   { formatVersion, clusterName, nodeId }: Identity,
@@ -135,24 +141,26 @@ function contentOf({ clusterId, joined, alone, ...plain }: Identity): object {
   }
 }
 
-/** Marks a directory that a restore is filling. No node starts on it until it gets its identity. */
+/** Marks a directory as being restored. No node will start on it until its identity is written. */
 export async function writeUnfinished(disk: Disk): Promise<void> {
   await disk.replaceFile(IDENTITY_FILE, encodeChecked({ formatVersion: FORMAT_VERSION, unfinished: true }))
 }
 
-/** Marks a directory that is being made into a new cluster. No node starts on it until it gets its new identity. */
+/**
+ * Marks a directory as being turned into a new cluster. No node will start on it until its new identity is written.
+ */
 export async function writeFormerIdentity(disk: Disk, former: Identity): Promise<void> {
   const content = { formatVersion: FORMAT_VERSION, former: contentOf(former) }
   await disk.replaceFile(IDENTITY_FILE, encodeChecked(content))
 }
 
 /**
- * Reads the identity of the directory; undefined if it has none.
+ * Reads the directory's identity. Returns undefined if it has none.
  *
- * Throws DamagedDataError if the file is broken. Throws WrongDirectoryError if the directory belongs to another node or
- * cluster, or has another format.
+ * Throws DamagedDataError if the file is corrupt, and WrongDirectoryError if the directory belongs to another node or
+ * cluster, or has a different format.
  *
- * @param format the version that it must be of
+ * @param format the required format version
  */
 export async function readIdentity(
   disk: Disk,
@@ -167,9 +175,10 @@ export async function readIdentity(
 }
 
 /**
- * Reads the identity of any node's directory. Throws like `readIdentity`, and DamagedDataError if there is none.
+ * Reads a directory's identity, whichever node it belongs to. Throws the same errors as `readIdentity`, and
+ * DamagedDataError if there is no identity.
  *
- * @param options.former true to read the former identity if the directory is being made into a new cluster
+ * @param options.former true to read the former identity if the directory is being turned into a new cluster
  */
 export async function inspectIdentity(disk: Disk, options = { former: false }): Promise<Identity> {
   const bytes = await disk.readFile(IDENTITY_FILE)
@@ -177,7 +186,7 @@ export async function inspectIdentity(disk: Disk, options = { former: false }): 
   return decodeIdentity(disk, bytes, options)
 }
 
-/** Reads only the format version of a directory; undefined if there is no identity, or if it is broken. */
+/** Reads only the directory's format version. Returns undefined if the identity is missing or corrupt. */
 export async function directoryFormat(disk: Disk): Promise<number | undefined> {
   const bytes = await disk.readFile(IDENTITY_FILE)
   return bytes && formatIn(decodeChecked(bytes))
@@ -229,7 +238,7 @@ function assertExpected(path: string, found: Identity, expected: IdentityExpecte
       `${path} belongs to node ${found.nodeId}, not to ${expected.nodeId}. ` + 'Start it with its original id, or give this node its own directory.',
     )
   }
-  // A node that joined later does not depend on the founders in its settings.
+  // The configured founders do not matter to a node that joined later.
   if (found.joined !== undefined || found.alone) return
   if (!Buffer.from(found.clusterId).equals(clusterIdOf(expected.clusterName, expected.members))) {
     throw new WrongDirectoryError(

@@ -19,7 +19,7 @@ import { openSnapshot } from './snapshot/reading.ts'
 import type { StateSnapshot } from './snapshot/snapshot.ts'
 import type { StateStore } from './state/state-store.ts'
 
-/** A log in memory, for tests and for uses without a disk. It keeps its contents when closed and opened again. */
+/** An in-memory log, for tests and diskless use. It keeps its contents when closed and reopened. */
 export class MemoryLogStore implements LogStore {
   #stateDirectory: string
   #boundary: LogPosition = LOG_START
@@ -66,7 +66,7 @@ export class MemoryLogStore implements LogStore {
     const [first] = entries
     if (first !== undefined) assertChained(first, this.#positionAt(first.index - 1)!.checksum)
     this.#appending = true
-    // As on a disk, nothing is written before the caller continues.
+    // Like a real disk, write nothing until control has returned to the caller.
     await Promise.resolve()
     if (first !== undefined) this.#entries.length = first.index - 1 - this.#boundary.index
     for (const entry of entries) this.#entries.push(entry)
@@ -171,9 +171,9 @@ export class MemoryLogStore implements LogStore {
 
 const PAGE_ROWS = 1000
 
-/** Checkpoints in memory, for tests and for uses without a disk. It keeps its contents when closed and opened again. */
+/** An in-memory checkpoint store, for tests and diskless use. It keeps its contents when closed and reopened. */
 export class MemoryStateStore implements StateStore {
-  /** Keys are latin1 strings, which sort like the bytes. */
+  /** Keys are latin1 strings, which sort in byte order. */
   #values = new Map<string, Uint8Array>()
   #open = false
 
@@ -203,7 +203,7 @@ export class MemoryStateStore implements StateStore {
 
   async write(changes: Iterable<StateChange>): Promise<void> {
     this.#assertOpen()
-    // Copied, because the caller may reuse its buffers.
+    // Copy the values, because the caller may reuse its buffers.
     const next = [...changes].map(([key, value]) => [textOf(key), value && Uint8Array.from(value)] as const)
     await Promise.resolve()
     for (const [key, value] of next) {
@@ -228,7 +228,7 @@ export class MemoryStateStore implements StateStore {
   }
 }
 
-/** The rows at one moment. */
+/** A point-in-time view of the rows. */
 class RowsSnapshot implements DatabaseSnapshot {
   readonly #values: Map<string, Uint8Array>
 
@@ -240,7 +240,7 @@ class RowsSnapshot implements DatabaseSnapshot {
     return this.#values.get(textOf(key))
   }
 
-  /** Supports only what reading a snapshot needs: ascending order, from `gt` or `gte` on. */
+  /** Supports only what reading a snapshot needs: ascending order, starting from `gt` or `gte`. */
   iterator({ gt, gte }: DatabaseRange): DatabaseIterator {
     const least = gt === undefined ? textOf(gte ?? new Uint8Array(0)) : `${textOf(gt)}\0`
     const keys = [...this.#values.keys()].filter((key) => key >= least).sort()

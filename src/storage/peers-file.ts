@@ -3,12 +3,11 @@ import { decodeChecked, encodeChecked } from './checked-file.ts'
 import { damaged } from './disk-failure.ts'
 import type { Disk } from './disk.ts'
 
-/** The name of the file. */
 export const PEERS_FILE = 'peers'
 
 /**
- * The incarnation of every peer that this node has ever accepted. If a peer comes back under the same id with another
- * incarnation, it has lost its data, and with it the votes and acknowledgements that it gave.
+ * The incarnation of every peer that this node has ever accepted. A peer that returns with the same id but a
+ * different incarnation has lost its data, including its votes and acknowledgments.
  */
 export class PeersFile {
   readonly #disk: Disk
@@ -20,13 +19,13 @@ export class PeersFile {
     this.#incarnations = incarnations
   }
 
-  /** Creates an empty file, at the first start. */
+  /** Creates an empty file on the first start. */
   static async create(disk: Disk): Promise<PeersFile> {
     await disk.replaceFile(PEERS_FILE, encodeChecked({}))
     return new PeersFile(disk, new Map())
   }
 
-  /** Throws DamagedDataError if the file is missing or broken. */
+  /** Throws DamagedDataError if the file is missing or corrupt. */
   static async open(disk: Disk): Promise<PeersFile> {
     const bytes = await disk.readFile(PEERS_FILE)
     if (bytes === undefined) throw damaged(`The ${PEERS_FILE} file in ${disk.path} is missing`)
@@ -39,14 +38,13 @@ export class PeersFile {
     return new PeersFile(disk, incarnations)
   }
 
-  /** The known incarnations. */
   incarnations(): ReadonlyMap<NodeId, number> {
     return this.#incarnations
   }
 
-  /** Resolves when the peer's incarnation is durable. Rejects with DiskError or DiskFullError. */
+  /** Resolves once the peer's incarnation is durable. Rejects with DiskError or DiskFullError. */
   async remember(id: NodeId, incarnation: number): Promise<void> {
-    // One write at a time, because all of them use the same temporary file.
+    // Writes are serialized because they share a temporary file.
     const written = this.#writing.then(async () => {
       if (this.#incarnations.get(id) === incarnation) return
       const next = new Map(this.#incarnations).set(id, incarnation)
@@ -57,7 +55,7 @@ export class PeersFile {
     return written
   }
 
-  /** Resolves when all writes have ended. */
+  /** Resolves once all pending writes have finished. */
   async close(): Promise<void> {
     await this.#writing
   }

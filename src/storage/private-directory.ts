@@ -1,22 +1,23 @@
 import { mkdirSync, statSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 
-/** For files that others must not read, because they hold the hashes of passwords. */
+/** The mode for files that other users must not read because they contain password hashes. */
 export const PRIVATE_FILE = 0o600
 
 /** File systems create this directory at their root. */
 export const LOST_AND_FOUND = 'lost+found'
 
-/** With a number, the name of a directory that `recover --set-aside` made. */
+/** The name of a directory created by `recover --set-aside`, without its trailing number. */
 export const SET_ASIDE = 'damaged-'
 
 const PRIVATE_DIRECTORY = 0o700
-/** Everybody may enter the directory. */
+/** The permission bit that lets any user enter a directory. */
 const ENTERED_BY_ALL = 0o001
 
 /**
- * Creates a directory that only its owner can enter, and missing parents with the usual rights. An existing directory keeps its
- * rights: perhaps a group is meant to read it. Returns the outermost new directory; undefined if there is none.
+ * Creates a directory that only its owner can access, and any missing parents with default permissions. An existing
+ * directory keeps its permissions, since a group may be meant to read it. Returns the outermost directory created, or
+ * undefined if there is none.
  */
 export function makePrivateDirectory(path: string): string | undefined {
   const directory = resolve(path)
@@ -30,7 +31,10 @@ export function makePrivateDirectory(path: string): string | undefined {
   }
 }
 
-/** True if every user of this machine can read a directory, and its owner, who runs this process, can change that. */
+/**
+ * True if every user on this machine can read a directory, and this process runs as its owner and so could change
+ * that.
+ */
 export function isOpenToAll(path: string): boolean {
   if (statSync(path).uid !== process.getuid?.()) return false
   for (let at = resolve(path); ; at = dirname(at)) {
@@ -39,7 +43,7 @@ export function isOpenToAll(path: string): boolean {
   }
 }
 
-/** False for the entries that an otherwise empty data directory may have if it is a mount point. */
+/** False for entries that an otherwise empty data directory may contain if it is a mount point. */
 export function countsAsData(name: string): boolean {
   return name !== LOST_AND_FOUND && !new RegExp(`^${SET_ASIDE}\\d+$`).test(name)
 }

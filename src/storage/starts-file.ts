@@ -7,53 +7,61 @@ import type { Disk } from './disk.ts'
 const FILE = 'starts'
 
 /**
- * The number of its own starts that a directory remembers. The first start that differs tells a copy from its original,
- * but only if a peer knows that start. So the number must be larger than the starts of a node while a peer is away.
+ * How many of its own starts a directory remembers. The first start that differs distinguishes a copy from its
+ * original, but only if a peer knows about that start. This must therefore exceed the number of times a node may
+ * restart while a peer is offline.
  */
 const KEPT = 64
 
-/** The durable facts that tell the newest copy of a data directory from an older one. */
+/** The persistent records that distinguish the latest copy of a data directory from an older one. */
 export interface StartMemory {
   /**
-   * Draws a random number that distinguishes this start from all others. Resolves when it is durable, to the latest
-   * starts of this directory, this one last. Rejects with DiskError or DiskFullError.
+   * Records a new start, with a random number that distinguishes it from all others. Once that is durable, resolves
+   * to the directory's most recent starts, ending with this one. Rejects with DiskError or DiskFullError.
    *
-   * @param logBatch the newest batch of the log that is on disk
+   * @param logBatch the latest log batch on disk
    */
   begin(logBatch: number): Promise<readonly Start[]>
-  /** The newest known start of each peer, with the newest known batch of its log. */
+  /** The latest known start of each peer, with the latest known batch of its log. */
   readonly peers: ReadonlyMap<NodeId, Start>
-  /** Resolves when the newest start of a peer is durable. Rejects with DiskError or DiskFullError. */
+  /** Records a peer's latest start, and resolves once it is durable. Rejects with DiskError or DiskFullError. */
   remember(id: NodeId, start: Start): Promise<void>
-  /** Forgets a peer's newest start, so that the one before it counts again. Resolves when durable. Rejects as above. */
+  /**
+   * Forgets a peer's latest start, reverting to the previous one. Resolves once durable, and rejects like `remember`.
+   */
   forget(id: NodeId): Promise<void>
-  /** Forgets all starts of a peer, which has another data directory now. Resolves when durable. Rejects as above. */
+  /**
+   * Forgets all starts of a peer that now has a different data directory. Resolves once durable, and rejects like
+   * `remember`.
+   */
   forgetAll(id: NodeId): Promise<void>
-  /** Peers that may hold writes which this directory lacks: it is an older copy, and the cluster went on with it. */
+  /**
+   * Peers that may have writes this directory lacks, because it is an older copy and the cluster continued with it.
+   */
   readonly leftBehind: readonly NodeId[]
-  /** Resolves when the list is durable. Rejects with DiskError or DiskFullError. */
+  /** Resolves once the list is durable. Rejects with DiskError or DiskFullError. */
   rememberLeftBehind(peers: readonly NodeId[]): Promise<void>
 }
 
 interface Content {
   readonly own: readonly Start[]
-  /** The last two known starts of each peer, the newest last. */
+  /** The last two known starts of each peer, oldest first. */
   readonly peers: Readonly<Record<NodeId, readonly Start[]>>
   readonly leftBehind: readonly NodeId[]
 }
 
 const NOTHING: Content = Object.freeze({ own: [], peers: {}, leftBehind: [] })
 
-/** Keeps the starts of this node and its peers in a file of the data directory. */
+/** Stores the starts of this node and its peers in a file in the data directory. */
 export class StartsFile implements StartMemory {
   readonly #disk: Disk
   readonly #draw: () => number
   /** The content on disk. */
   #content: Content
-  /** The content with all changes that are not written yet. */
+  /** The content including changes that have not been written yet. */
   #wanted: Content
   #writing: Promise<void> = Promise.resolve()
-  /** The next write, which has not begun. It takes all changes made until then. */
+  /** The next write, which has not started yet. It will include all changes made before it starts. */
   #next: Promise<void> | undefined
 
   private constructor(disk: Disk, draw: () => number, content: Content) {
@@ -63,10 +71,10 @@ export class StartsFile implements StartMemory {
   }
 
   /**
-   * Earlier versions did not write this file, so if it is missing, no start is known. Throws DamagedDataError if it is
-   * broken.
+   * Earlier versions did not write this file, so a missing file just means that no starts are known. Throws
+   * DamagedDataError if it is corrupt.
    *
-   * @param draw draws the random number of a start
+   * @param random generates the random number for each start
    */
   static async open(disk: Disk, draw: () => number): Promise<StartsFile> {
     const bytes = await disk.readFile(FILE)
@@ -120,12 +128,12 @@ export class StartsFile implements StartMemory {
     return this.#write((content) => ({ ...content, leftBehind }))
   }
 
-  /** Forgets everything about the peers, durably, as if they were new. Rejects with DiskError or DiskFullError. */
+  /** Durably forgets everything about the peers, as if they were new. Rejects with DiskError or DiskFullError. */
   forgetPeers(): Promise<void> {
     return this.#write((content) => ({ ...content, peers: {}, leftBehind: [] }))
   }
 
-  /** Resolves when all writes have ended. */
+  /** Resolves once all pending writes have finished. */
   async close(): Promise<void> {
     await this.#writing
   }
@@ -137,7 +145,7 @@ export class StartsFile implements StartMemory {
     })
   }
 
-  /** Collects all changes made during a write into the next one, because peers often start at the same time. */
+  /** Batches all changes made during a write into the next one, because peers often start at the same time. */
   #write(change: (content: Content) => Content): Promise<void> {
     this.#wanted = change(this.#wanted)
     this.#next ??= this.#writing.then(async () => {

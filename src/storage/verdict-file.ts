@@ -2,23 +2,26 @@ import { OlderCopyError } from '../errors.ts'
 import { decodeChecked, encodeChecked } from './checked-file.ts'
 import type { Disk } from './disk.ts'
 
-/** The file that keeps a node from starting on its directory. If it is deleted, the node asks its peers again. */
+/**
+ * The file that prevents a node from starting on its directory. If it is deleted, the node checks with its peers
+ * again.
+ */
 const VERDICT_FILE = 'verdict'
 
 /**
- * Records durably why no node may run on this directory. At the next start, the peer that found out may be away.
- * Rejects with DiskError or DiskFullError.
+ * Durably records why no node may run on this directory, since the peer that detected the problem may be offline at
+ * the next start. Rejects with DiskError or DiskFullError.
  */
 export async function writeVerdict(disk: Disk, { finding, leftBehind }: OlderCopyError): Promise<void> {
   await disk.replaceFile(VERDICT_FILE, encodeChecked({ leftBehind, finding }))
 }
 
-/** Withdraws the verdict. Rejects with DiskError or DiskFullError. */
+/** Clears the verdict. Rejects with DiskError or DiskFullError. */
 export async function clearVerdict(disk: Disk): Promise<void> {
   await disk.replaceFile(VERDICT_FILE, encodeChecked({}))
 }
 
-/** Reads why no node may run on this directory; undefined if no reason is recorded. */
+/** Reads why no node may run on this directory. Returns undefined if no reason is recorded. */
 export async function readVerdict(disk: Disk): Promise<OlderCopyError | undefined> {
   const bytes = await disk.readFile(VERDICT_FILE)
   if (bytes === undefined) return undefined

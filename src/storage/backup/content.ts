@@ -19,7 +19,7 @@ export interface BackupWriting {
   readonly head: BackupHead
   readonly chunks: AsyncIterable<Uint8Array>
   readonly createdAt: Date
-  /** A place where the state is built as well. */
+  /** If set, the state is also built here. */
   readonly destination?: Destination
   /** Appends bytes to the file. */
   write(bytes: Uint8Array): Promise<void>
@@ -28,8 +28,9 @@ export interface BackupWriting {
 }
 
 /**
- * Writes a backup while it arrives from a node, and checks it at the same time. So a finished backup is known to be
- * intact. Throws SnapshotError if the data contradicts its own description, and the errors of `write` and `chunks`.
+ * Writes a backup as it streams in from a node, verifying it along the way, so a finished backup is known to be
+ * intact. Throws SnapshotError if the data does not match its metadata, and rethrows errors from `write` and
+ * `chunks`.
  */
 export async function writeBackup(writing: BackupWriting): Promise<BackupSummary> {
   const pieces: AsyncIterator<Uint8Array, BackupSummary> = encodeBackup(writing)
@@ -44,7 +45,7 @@ export async function writeBackup(writing: BackupWriting): Promise<BackupSummary
   }
 }
 
-/** Like `writeBackup`, for a consumer that pulls the bytes. */
+/** Like `writeBackup`, but the consumer pulls the bytes. */
 export async function* encodeBackup(
   writing: Omit<BackupWriting, 'write'>,
 ): AsyncGenerator<Uint8Array, BackupSummary> {
@@ -75,7 +76,7 @@ export async function* encodeBackup(
   return { head, meta, tally }
 }
 
-/** The contents of a backup that was read. */
+/** Describes a backup that has been read or written. */
 export interface BackupSummary {
   readonly head: BackupFileHead
   readonly meta: SnapshotMeta
@@ -83,18 +84,19 @@ export interface BackupSummary {
 }
 
 export interface BackupReading {
-  /** The name of the file, for messages. */
+  /** The file name, for error messages. */
   readonly name: string
-  /** The place where the state is built. To check a backup only, use `nowhere`. */
+  /** Where to build the state. To only verify a backup, use `nullDestination`. */
   readonly destination: Destination
   /** Called as soon as the head has been read. */
   readonly begun?: (head: BackupFileHead, format: number, meta: SnapshotMeta) => void
 }
 
 /**
- * Reads a whole backup and builds its state, in the format of the backup. Checks everything: structure, chain, each row's
- * checksum, number of rows, the state's hash, SHA-256. Throws DamagedDataError if anything is damaged, and the errors of the
- * destination. After an error, the caller must remove what is there.
+ * Reads an entire backup and builds its state, in the backup's own format. Verifies everything: the structure, the
+ * checksum chain, each row's checksum, the row count, the state hash and the SHA-256. Throws DamagedDataError if
+ * anything is damaged, and rethrows errors from the destination. After an error, the caller must remove the partial
+ * state.
  */
 export async function readBackup(
   source: AsyncIterable<Uint8Array>,
@@ -128,7 +130,7 @@ export async function readBackup(
   }
 }
 
-/** Counts what a builder has taken. */
+/** Counts what has been added to a builder. */
 function tallyOf(builder: StateBuilder): BackupTally {
   const { chunks, rows } = builder.cursor ?? { chunks: 0, rows: 0 }
   return { chunks, rows, keys: builder.keys, sessions: builder.sessions }
@@ -162,15 +164,16 @@ function sameTally(one: BackupTally, other: BackupTally): boolean {
 }
 
 /**
- * Takes the rows of a backup from a version of Balsa that stored the present of each key under the key, and the history beside
- * it in packs. Stores them as they are: `convertState` makes a state of today's format of them.
+ * Checks the rows of a backup from a version of Balsa that stored each key's current value under the key itself, and
+ * the history separately in packs. The rows are stored unchanged; `convertState` then converts them to the current
+ * format.
  */
 export class RowsWithPacks implements RowChecker {
   readonly #encodedMeta: Uint8Array
   readonly #meta: Meta
   readonly #hasher = new OldStateHasher()
 
-  /** Throws DamagedDataError if the meta is not of that format. */
+  /** Throws DamagedDataError if the meta record is not in the legacy format. */
   constructor(encodedMeta: Uint8Array) {
     this.#encodedMeta = encodedMeta
     this.#meta = decodeMeta(encodedMeta, FORMAT_WITH_PACKS)

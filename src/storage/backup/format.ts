@@ -2,15 +2,18 @@ import { createHash } from 'node:crypto'
 import { DamagedDataError, WrongDirectoryError } from '../../errors.ts'
 import { decodeChecked, encodeChecked } from '../checked-file.ts'
 
-/** A readable description of a backup. Only `meta` is used to restore it. The rest is for people, and must agree. */
+/**
+ * A backup's human-readable header. A restore only uses `meta`; the other fields are informational, but must match
+ * it.
+ */
 export interface BackupFileHead {
   readonly clusterName: string
   /** Hexadecimal. */
   readonly clusterId: string
-  /** The node that made the backup, and its version of Balsa. */
+  /** The node that produced the backup, and its Balsa version. */
   readonly nodeId: string
   readonly version: string
-  /** ISO 8601, by the clock of the machine that wrote the file. */
+  /** ISO 8601, according to the clock of the machine that wrote the file. */
   readonly createdAt: string
   readonly revision: number
   readonly index: number
@@ -19,7 +22,7 @@ export interface BackupFileHead {
   readonly meta: string
 }
 
-/** The size of a backup's contents, as stated at its end. */
+/** The counts that a backup records in its trailer. */
 export interface BackupTally {
   readonly chunks: number
   readonly rows: number
@@ -32,26 +35,23 @@ interface Trailer extends BackupTally {
   readonly sha256: string
 }
 
-/** The format version that is written. */
+/** The format version of new backups. */
 const FORMAT = 2
 
-/** The format version of backups from before the present and the history were in the same rows. It is read, too. */
+/** The format version from before current values and history shared the same rows. It can still be read. */
 export const BACKUP_WITH_PACKS = 1
 
 const FIRST_LINE = /^balsa backup (\d+)\n/
-/** More than the length of any first line. */
+/** An upper bound on the length of the first line. */
 const FIRST_LINE_BYTES = 32
 
-/** A part consists of its type, the length of its content in four bytes (big-endian), and its content. */
+/** Each part consists of its type, the content length (four bytes, big-endian) and the content. */
 const PartType = { Head: 0x48, Chunk: 0x43, Trailer: 0x54 } as const
 const PART_HEAD = 5
-/** Chunks have at most about half a MiB. A longer part means damage and is not read into memory. */
+/** Chunks are at most about 512 KiB. A part above this limit indicates corruption and is not read into memory. */
 const LONGEST_PART = 4 * 1024 * 1024
 
-/**
- * Encodes a backup file: the line `balsa backup 2`, the head, the unchanged chunks of a snapshot, and the
- * trailer.
- */
+/** Encodes a backup file: the line `balsa backup 2`, the head, a snapshot's chunks (unmodified) and the trailer. */
 export class BackupEncoder {
   readonly #hash = createHash('sha256')
 
@@ -83,18 +83,21 @@ function part(type: number, content: Uint8Array): Buffer {
   return bytes
 }
 
-/** A part of a backup file. The order is: one head, the chunks, and one trailer, whose hash has been checked. */
+/**
+ * A part of a backup file. Parts come in this order: one head, the chunks, and one trailer, whose hash has been
+ * verified.
+ */
 export type BackupPart =
   | { readonly type: 'head'; readonly head: BackupFileHead; readonly format: number }
   | { readonly type: 'chunk'; readonly chunk: Uint8Array }
   | { readonly type: 'trailer'; readonly tally: BackupTally }
 
 /**
- * Splits a backup file into its parts, and checks its structure and its hash. A caller that builds a state from the
- * chunks must check their contents. Throws DamagedDataError if it is not a complete backup, WrongDirectoryError if this
- * version does not read its format.
+ * Splits a backup file into its parts, verifying its structure and hash. A caller that builds a state from the chunks
+ * must verify their contents. Throws DamagedDataError if the file is not a complete backup, and WrongDirectoryError
+ * if its format is unsupported.
  *
- * @param name the name of the file, for messages
+ * @param name the file name, for error messages
  */
 export async function* partsOf(source: AsyncIterable<Uint8Array>, name: string): AsyncGenerator<BackupPart> {
   const bytes = new ByteQueue(source)
@@ -122,7 +125,7 @@ export async function* partsOf(source: AsyncIterable<Uint8Array>, name: string):
   }
 }
 
-/** Makes the error for a damaged backup. */
+/** Creates the error for a damaged backup. */
 export function damagedBackup(name: string, what: string, cause?: unknown): DamagedDataError {
   return new DamagedDataError(
     `${name} is not an intact backup: ${what}. Nothing was restored; use another backup.`,
@@ -158,7 +161,7 @@ function tallyOfTrailer(content: Uint8Array, sha256: string, name: string): Back
   return tally
 }
 
-/** Splits a stream of bytes into pieces of the wanted lengths. */
+/** Buffers a byte stream so that it can be read in slices of any length. */
 class ByteQueue {
   readonly #source: AsyncIterator<Uint8Array>
   #pieces: Uint8Array[] = []
@@ -168,7 +171,7 @@ class ByteQueue {
     this.#source = source[Symbol.asyncIterator]()
   }
 
-  /** Takes the next `count` bytes; undefined if fewer are left. */
+  /** Consumes the next `count` bytes. Returns undefined if fewer remain. */
   async take(count: number): Promise<Buffer | undefined> {
     await this.#fill(count)
     if (this.#length < count) return undefined
@@ -178,7 +181,7 @@ class ByteQueue {
     return all.subarray(0, count)
   }
 
-  /** Returns the next `count` bytes, or fewer at the end, without taking them. */
+  /** Returns the next `count` bytes (fewer at the end of the stream) without consuming them. */
   async peek(count: number): Promise<Buffer> {
     await this.#fill(count)
     const all = this.#joined()

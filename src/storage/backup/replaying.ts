@@ -10,20 +10,20 @@ import { hasChanges, hasEvent, type RevisionRecord } from '../../wire/revision-r
 import { checkpoint, MAX_UNWRITTEN_BYTES } from '../recovery/copying.ts'
 import type { StateStore } from '../state/state-store.ts'
 
-/** The changes that came after a backup. */
+/** The changes made after a backup. */
 export interface LaterChanges {
-  /** The revision to which they lead. */
+  /** The revision to replay up to. */
   readonly revision: number
   /** The highest revision that the cluster is known to have reached after them. */
   readonly reached?: number | undefined
-  /** In order. Each batch has all parts of its revisions. */
+  /** In order. A revision is never split across batches. */
   readonly batches: AsyncIterable<readonly RevisionRecord[]>
 }
 
 /**
- * Applies changes to the state of a backup, and returns the state machine, for reading. No time passes for it, so no lease ends
- * unless a record says so. Throws DamagedDataError if the changes do not continue the state, and CompactedError if the revision is
- * one that a promotion skipped.
+ * Applies changes to a backup's state, and returns the state machine for reading. Cluster time does not advance, so a
+ * lease only ends if a record ends it. Throws DamagedDataError if the changes do not continue from the state, and
+ * CompactedError if the revision was skipped by a promotion.
  */
 export async function replayChanges(
   store: StateStore,
@@ -32,11 +32,12 @@ export async function replayChanges(
   const machine = await KvStateMachine.restore(store)
   const { applied } = machine
   const isNew = eventFilter(machine)
-  // Otherwise the replay would log its events again.
+  // Turn archiving off, or the replay would record its events a second time.
   apply(machine, { type: 'setArchive', archive: undefined })
-  // Renewals are not archived, so leases that clients keep alive start over. Expiring keys keep the time that they had in the base.
+  // Renewals are not archived, so leases that clients keep alive restart their TTL. Keys with a TTL keep the time
+  // they had left in the base.
   for (const lease of machine.leases.all()) if (!lease.isOwn) machine.leases.stamp(lease, 0)
-  // The base of a standby that had stopped would refuse all records.
+  // A base taken from a standby that had stopped following would otherwise reject every record.
   const { following } = machine.mirroring
   if (following?.stopped !== undefined) apply(machine, { ...following, type: 'follow' })
   for await (const batch of batches) {
@@ -61,18 +62,18 @@ export async function replayChanges(
   if (machine.revision !== revision && machine.mirroring.following === undefined)
     throw new DamagedDataError(`The changes end at revision ${machine.revision} instead of ${revision}.`)
   await checkpoint(store, machine)
-  // Nodes that are restored one by one must begin at the same entry, however their changes were batched.
+  // Nodes that are restored separately must start at the same entry, regardless of how their changes were batched.
   await store.write([[META_KEY, encodeMeta({ ...decodeMeta(store.get(META_KEY)!), applied })]])
   return machine
 }
 
-/** Returns a function that rejects the events that the state has already, and throws DamagedDataError where one is missing. */
+/** Returns a filter that drops events the state already has, and throws DamagedDataError if an event is missing. */
 function eventFilter({ featureLevel, mirroring }: KvStateMachine): (record: RevisionRecord) => boolean {
   let { count } = mirroring.events
   return (record) => {
     const { sequence, revision } = record
     const isEvent = !hasChanges(record) && hasEvent(record)
-    // Events without a number are from before the feature level that numbers them.
+    // Events without a sequence number predate the feature level that introduced the numbering.
     if (sequence === undefined) return !isEvent || (featureLevel < Level.Identity && count === 0)
     if (sequence > count + Number(isEvent)) {
       throw new DamagedDataError(

@@ -32,53 +32,55 @@ import { BACKUP_WITH_PACKS, type BackupFileHead } from './format.ts'
 import { readBackup, type BackupSummary } from './content.ts'
 import { type LaterChanges, replayChanges } from './replaying.ts'
 
-/** The contents of the backup, and the revision at which the new cluster begins. */
+/** The backup's summary, and the revision at which the new cluster starts. */
 export interface Restored extends BackupSummary {
   readonly revision: number
 }
 
 export interface Restoring extends NewCluster {
-  /** The bytes of the backup, from the beginning. */
+  /** The bytes of the backup, from the start of the file. */
   readonly source: AsyncIterable<Uint8Array>
-  /** The name of the backup, for messages. */
+  /** The backup's name, for error messages. */
   readonly name: string
   /** Applied on top of the backup. */
   readonly changes?: LaterChanges | undefined
-  /** Called before the backup's keys are read. Throws to refuse it. */
+  /** Called before the backup's keys are read. Throw to reject the backup. */
   readonly check?: (meta: SnapshotMeta) => void
 }
 
-/** The cluster that a restore makes. */
+/** The cluster that a restore creates. */
 export interface NewCluster {
   readonly clock: Clock
-  /** Returns the new cluster's name. With the same members, it must differ from the old one: see `clusterIdOf`. */
+  /**
+   * Returns the new cluster's name. If the members are the same, it must differ from the old name; see `clusterIdOf`.
+   */
   readonly nameOf: (oldName: string) => string
   /**
-   * The revision at which the new cluster begins: the same for all its members. Default: `revisionOfNow` if all are restored at
-   * once, otherwise the clock of its first leader
+   * The revision at which the new cluster starts, which must be the same for all members. Default: `revisionOfNow` if
+   * all members are restored together; otherwise the first leader derives it from its clock.
    */
   readonly firstRevision?: number | undefined
   /** All members of the new cluster. */
   readonly members: readonly NodeId[]
-  /** The members that are restored on this machine, with their directories. */
+  /** The members to restore on this machine, and their directories. */
   readonly nodes: readonly { readonly id: NodeId; readonly directory: string }[]
-  /** Called when a directory was found empty, before anything is written there. */
+  /** Called once a directory is known to be empty, before anything is written to it. */
   readonly began?: (directory: string) => void
-  /** Stops the restore between two steps. It does not stop `source`. */
+  /** Aborts the restore between steps. It does not abort `source`. */
   readonly signal?: AbortSignal | undefined
-  /** For a simulation, which restores one node at a time, from a backup of the current format. */
+  /** For simulations, which restore one node at a time from a backup in the current format. */
   readonly openDisk?: (directory: string) => Promise<Disk>
   readonly drawIncarnation?: () => number
 }
 
 /**
  * Creates data directories for the nodes of a new cluster. Each gets the backup's keys, revisions and history, but no
- * sessions. The identities are written last. Until then the directories are marked as unfinished, and no node starts on
- * them.
+ * sessions. The identities are written last; until then, the directories are marked as unfinished and no node will
+ * start on them.
  *
- * Throws WrongDirectoryError if a directory is not empty, ConfigurationError if the new cluster would have the old
- * one's id, DamagedDataError if the backup is damaged, DiskError, DiskFullError, and the signal's reason. Unfinished
- * directories stay after an error: see `discardRestored`.
+ * Throws WrongDirectoryError if a directory is not empty, ConfigurationError if the new cluster would have the same
+ * id as the old one, and DamagedDataError if the backup is damaged. Also throws DiskError, DiskFullError and the
+ * signal's abort reason. An error leaves the unfinished directories behind; see `discardRestored`.
  */
 export async function restoreBackup(restoring: Restoring): Promise<Restored> {
   const { source, name, changes, clock, nameOf, members } = restoring
@@ -116,12 +118,12 @@ export async function restoreBackup(restoring: Restoring): Promise<Restored> {
 export interface EtcdRestoring extends NewCluster {
   readonly snapshot: EtcdSnapshot
   readonly rights: Rights
-  /** True if etcd took no write after the snapshot, so that revisions go on without a gap. */
+  /** True if etcd accepted no writes after the snapshot, so revisions can continue without a gap. */
   readonly isFinal: boolean
   readonly report: Report
 }
 
-/** Like `restoreBackup`, from a snapshot of etcd. Returns the revision at which the new cluster begins. */
+/** Like `restoreBackup`, but from an etcd snapshot. Returns the revision at which the new cluster starts. */
 export async function restoreEtcdSnapshot(restoring: EtcdRestoring): Promise<number> {
   const { snapshot, rights, isFinal, report, clock, firstRevision } = restoring
   if (firstRevision !== undefined) assertPossible(firstRevision, snapshot.revision)
@@ -131,7 +133,7 @@ export async function restoreEtcdSnapshot(restoring: EtcdRestoring): Promise<num
   await store.open()
   const applied = await closing(store, () => importSnapshot(snapshot, rights, store, report))
   await first.syncDatabase(FIRST_STATE)
-  // A snapshot does not name its cluster, so its hash stands in for the id.
+  // A snapshot does not identify its cluster, so its hash is used as the id.
   const { boundary, revision } = isFinal
     ? { boundary: applied, revision: snapshot.revision }
     : await inherit(restoring, first, snapshot.sha256.subarray(0, 16))
@@ -139,7 +141,7 @@ export async function restoreEtcdSnapshot(restoring: EtcdRestoring): Promise<num
   return revision
 }
 
-/** The directories of `NewCluster.nodes`. The state is built in the first. */
+/** The directories of `NewCluster.nodes`. The state is built in the first one. */
 type Disks = [Disk, ...Disk[]]
 
 async function beginNodes({
@@ -165,7 +167,7 @@ function inherit(
   const { nodes, members, clock } = cluster
   const { firstRevision = nodes.length === members.length ? revisionOfNow(timeOfDay(clock)) : undefined } =
     cluster
-  // An operator's own choice only has to be above the state.
+  // A revision that the operator chose explicitly only has to exceed the state's.
   const known = cluster.firstRevision === undefined ? reached : undefined
   return inheritState(disk, FIRST_STATE, clock, { clusterId, firstRevision, reached: known })
 }
@@ -188,7 +190,7 @@ async function finishNodes(
   }
 }
 
-/** The state of an old backup, while one of today's format is made of it. */
+/** Holds the state from a legacy backup while it is converted to the current format. */
 const OLD_STATE = `${STATE}old`
 
 async function convertInPlace(disk: NodeDisk, clock: Clock): Promise<void> {
@@ -209,7 +211,7 @@ const MADE = Object.freeze([
   ...[MARK_FILE, PEERS_FILE, IDENTITY_FILE],
 ])
 
-/** Removes what an unfinished restore created in a directory, and nothing else. */
+/** Removes the files that an unfinished restore created in a directory, and nothing else. */
 export async function discardRestored(directory: string): Promise<void> {
   for (const name of MADE.flatMap((made) => [made, made + TEMPORARY])) {
     await rm(join(directory, name), { recursive: true, force: true })
@@ -224,7 +226,9 @@ async function emptyDisk(disk: Disk): Promise<Disk> {
   )
 }
 
-/** Throws if the new cluster would have the old one's id, because then nodes of both could connect to each other. */
+/**
+ * Throws if the new cluster would have the same id as the old one, which would let their nodes connect to each other.
+ */
 function assertOtherCluster(head: BackupFileHead, clusterName: string, members: readonly NodeId[]): void {
   if (Buffer.from(clusterIdOf(clusterName, members)).toString('hex') !== head.clusterId) return
   throw new ConfigurationError(
@@ -232,7 +236,7 @@ function assertOtherCluster(head: BackupFileHead, clusterName: string, members: 
   )
 }
 
-/** Throws if a cluster cannot begin at this revision. */
+/** Throws if a cluster cannot start at this revision. */
 function assertPossible(firstRevision: number, revision: number): void {
   if (firstRevision > revision && firstRevision <= MAX_FIRST_REVISION) return
   throw new ConfigurationError(
@@ -240,7 +244,7 @@ function assertPossible(firstRevision: number, revision: number): void {
   )
 }
 
-/** Closes the state store in any case, so that it can be removed. */
+/** Runs `work` and closes the store even if it fails, so that the store can be removed. */
 async function closing<T>(store: LevelStateStore, work: () => Promise<T>): Promise<T> {
   try {
     return await work()
@@ -259,7 +263,7 @@ async function duplicateState(from: Disk, to: Disk): Promise<void> {
   await to.syncDatabase(FIRST_STATE)
 }
 
-/** Creates an empty log that begins after the state. */
+/** Creates an empty log that starts after the state's last entry. */
 async function makeLog(disk: Disk, boundary: LogPosition): Promise<void> {
   const database = await disk.openDatabase(LOG, { ...LOG_OPTIONS, createIfMissing: true })
   const mark = await Mark.open(disk)

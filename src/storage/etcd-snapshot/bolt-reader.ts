@@ -14,13 +14,13 @@ import {
 /** The number of bytes that `isBolt` needs. */
 export const BOLT_START = MetaField.Magic + 4
 
-/** True if a file begins as a bbolt database does, in either byte order. */
+/** True if a file starts with the bbolt magic number, in either byte order. */
 export function isBolt(start: Buffer): boolean {
   if (start.length < BOLT_START) return false
   return [start.readUInt32LE(MetaField.Magic), start.readUInt32BE(MetaField.Magic)].includes(BOLT_MAGIC)
 }
 
-/** The file breaks the rules of its format. The message continues a sentence about it. */
+/** The file violates its format. The message is a clause that the caller embeds in a sentence about the file. */
 export class MalformedError extends Error {
   override readonly name = 'MalformedError'
 }
@@ -37,7 +37,10 @@ const SMALLEST_PAGE = 1024
 /** Deeper than any balanced tree that fits on a disk. */
 const MAX_DEPTH = 64
 
-/** Reads a bbolt database, holding only the pages from the root to the current leaf. Everything throws MalformedError. */
+/**
+ * Reads a bbolt database, keeping only the pages from the root to the current leaf in memory. All methods can throw
+ * MalformedError.
+ */
 export class BoltReader {
   readonly #fd: number
   readonly #pageSize: number
@@ -71,7 +74,7 @@ export class BoltReader {
     return this.#buckets.has(bucket)
   }
 
-  /** The entries of a bucket in the order of their keys; none if it does not exist. */
+  /** Returns a bucket's entries in key order, or none if the bucket does not exist. */
   entries(bucket: string): Iterable<BoltEntry> {
     const header = this.#buckets.get(bucket)
     if (header === undefined) return []
@@ -79,7 +82,7 @@ export class BoltReader {
     return this.#tree(root === 0 ? header.subarray(BUCKET_HEADER) : this.#page(root))
   }
 
-  /** Looks for a key in a small bucket. */
+  /** Looks up a key with a linear scan, so the bucket should be small. */
   get(bucket: string, name: string): Buffer | undefined {
     for (const { key, value } of this.entries(bucket)) if (key.toString() === name) return value
     return undefined

@@ -14,18 +14,18 @@ import type { ScratchFile } from './scratch.ts'
 const PAGE_BYTES = 4096
 const META_PAGES = 2
 
-/** Tells bbolt to find the free pages by itself. */
+/** Makes bbolt rebuild the free list by scanning the file. */
 const NO_FREE_LIST = 2n ** 64n - 1n
 
-/** Pages are written and read in pieces of about this many bytes. */
+/** Pages are written and read in chunks of about this many bytes. */
 const PIECE_BYTES = 256 * 1024
 
-/** A key with its value in a leaf, or with the page of its child in a branch. */
+/** In a leaf, a key and its value. In a branch, a key and the id of the child page. */
 type Element = readonly [key: Uint8Array, value: Uint8Array | number]
 
 /**
- * Writes a bbolt database. Its first two pages name the root, which is known last. So the other pages wait in a temporary
- * file.
+ * Writes a bbolt database. The first two pages point to the root, which is not known until the end, so the other
+ * pages are buffered in a temporary file.
  */
 export class BoltWriter {
   readonly #file: ScratchFile
@@ -45,7 +45,7 @@ export class BoltWriter {
     return this.#pages * PAGE_BYTES
   }
 
-  /** The keys of each bucket must come in ascending order. */
+  /** Within each bucket, keys must be added in ascending order. */
   async put(bucket: string, key: Uint8Array, value: Uint8Array): Promise<void> {
     this.#buckets.get(bucket)!.add([key, value])
     if (this.#unwrittenBytes >= PIECE_BYTES) await this.#flush()
@@ -102,7 +102,9 @@ export class BoltWriter {
   }
 }
 
-/** Builds a B+ tree from the bottom up. It holds the last page of one level, and the tree of the levels above. */
+/**
+ * Builds a B+ tree bottom-up. Each instance holds the last page of one level, and a `Tree` for the levels above it.
+ */
 class Tree {
   readonly #writePage: (elements: readonly Element[]) => number
   #elements: Element[] = []
@@ -114,7 +116,8 @@ class Tree {
   }
 
   add(element: Element): void {
-    // bbolt panics when it rebalances below a branch with one child. So each page has two elements, and leaves two for the next.
+    // bbolt panics when it rebalances below a branch with a single child, so each page keeps at least two elements
+    // and leaves two for the next page.
     if (this.#bytes > PAGE_BYTES && this.#elements.length > 2) {
       const last = this.#elements.pop()!
       this.#handUp()
@@ -125,7 +128,7 @@ class Tree {
     this.#bytes += sizeOf(element)
   }
 
-  /** Returns the root's page. */
+  /** Returns the id of the root page. */
   finish(): number {
     if (this.#above === undefined) return this.#writePage(this.#elements)
     this.#handUp()
@@ -134,7 +137,7 @@ class Tree {
 
   #handUp(): void {
     this.#above ??= new Tree(this.#writePage)
-    // Copied, or the key would keep the buffer that it is a part of in memory.
+    // Copy the key, or it would keep its entire backing buffer in memory.
     this.#above.add([new Uint8Array(this.#elements[0]![0]), this.#writePage(this.#elements)])
   }
 }
@@ -161,7 +164,7 @@ function treePage(id: number, elements: readonly Element[], flags: number): Buff
   return page
 }
 
-/** A page with its header, and with as many overflow pages as `bytes` need. */
+/** Allocates a page with its header and enough overflow pages to hold `bytes`. */
 function newPage(id: number, kind: number, elements: number, bytes: number): Buffer {
   const pages = Math.ceil(bytes / PAGE_BYTES)
   const page = Buffer.alloc(pages * PAGE_BYTES)

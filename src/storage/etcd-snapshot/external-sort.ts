@@ -5,26 +5,31 @@ import type { Scratch, ScratchFile } from './scratch.ts'
 export type Entry = readonly [key: Buffer, value: Uint8Array]
 
 export interface SortLimits {
-  /** The most entries and bytes that are sorted in memory. That blocks the event loop, so it has to be brief. */
+  /**
+   * The maximum number of entries and bytes to sort in memory. Sorting blocks the event loop, so it must be brief.
+   */
   readonly runEntries: number
   readonly runBytes: number
-  /** The most runs that are merged at once. A block of each is in memory. */
+  /** The maximum number of runs in one merge. One block of each is held in memory. */
   readonly fanIn: number
 }
 
 const LIMITS: SortLimits = Object.freeze({ runEntries: 8192, runBytes: 4 * 1024 * 1024, fanIn: 32 })
 
-/** Entries are written, read and handed on in blocks of about this many bytes. In a file, each follows its length. */
+/**
+ * Entries are written, read and yielded in blocks of about this many bytes. On disk, each block is prefixed with its
+ * length.
+ */
 const BLOCK_BYTES = 128 * 1024
 const LENGTH_BYTES = 4
 
-/** A part of a file whose entries are in order. */
+/** A section of a file whose entries are sorted. */
 interface Run {
   readonly start: number
   end: number
 }
 
-/** Sorts more entries by their keys than fit into memory: an external merge sort. */
+/** An external merge sort, which sorts entries by key when they do not all fit in memory. */
 export class ExternalSort {
   readonly #scratch: Scratch
   readonly #limits: SortLimits
@@ -45,7 +50,7 @@ export class ExternalSort {
     if (this.#entries.length >= runEntries || this.#bytes >= runBytes) await this.#spill()
   }
 
-  /** All entries in order, a block at a time. Can be called once. */
+  /** Yields all entries in order, one block at a time. Can only be called once. */
   async *sorted(): AsyncGenerator<readonly Entry[]> {
     await this.#spill()
     const { fanIn } = this.#limits
@@ -69,7 +74,7 @@ export class ExternalSort {
   }
 }
 
-/** The place that a merge has reached in a run. */
+/** A merge's position in one run. */
 interface Cursor {
   readonly blocks: AsyncIterator<Entry[], undefined>
   block: Entry[]
@@ -85,7 +90,7 @@ class RunFile {
     this.#file = file
   }
 
-  /** Appends sorted entries. They continue the last run if they can, so input that is in order needs no merging. */
+  /** Appends sorted entries. They extend the last run if possible, so presorted input needs no merging. */
   async write(entries: readonly Entry[]): Promise<void> {
     for (let i = 0; i < entries.length;) {
       const continues = this.#lastKey !== undefined && Buffer.compare(this.#lastKey, entries[i]![0]) <= 0
@@ -129,7 +134,7 @@ class RunFile {
       yield block
       block = []
       bytes = 0
-      // Runs that advance evenly need no read for many blocks.
+      // Yield to the event loop: when the runs advance evenly, many blocks can go by without a read.
       await setImmediate()
     }
   }
@@ -150,7 +155,7 @@ class RunFile {
   }
 }
 
-/** Keeps the cursors in descending order of their next keys. */
+/** Inserts a cursor, keeping the cursors in descending order of their next key. */
 function insert(cursors: Cursor[], cursor: Cursor): void {
   const [key] = cursor.block[cursor.at]!
   let low = 0

@@ -2,29 +2,33 @@ import { bool, bytes, list, message, type MessageType, optional, string, uint } 
 import { leaseId } from '../../wire/leases.ts'
 import { anyNumber } from '../../wire/revision-record.ts'
 
-// A snapshot of etcd is a bbolt database followed by its SHA-256. bbolt's numbers are little-endian, etcd's are big-endian.
+// An etcd snapshot is a bbolt database followed by its SHA-256. bbolt's numbers are little-endian; etcd's are
+// big-endian.
 
-/** The number by which a bbolt file is recognized. */
+/** The magic number of a bbolt file. */
 export const BOLT_MAGIC = 0xed0cdaed
-/** The only version of its format in use. */
+/** The only bbolt format version in use. */
 export const BOLT_VERSION = 2
 /** The size of the SHA-256. */
 export const HASH_BYTES = 32
 
-/** A page begins with its id (8 bytes), kind (2), number of elements (2) and number of overflow pages (4). */
+/** A page starts with its id (8 bytes), kind (2), element count (2) and overflow page count (4). */
 export const PAGE_HEADER = 16
-/** The kinds of pages, without the free list. */
+/** The page kinds, except for the free list. */
 export const PageKind = { Branch: 1, Leaf: 2, Meta: 4 } as const
 
 /**
- * The size of an element. In a leaf: flags, position, key size, value size (4 bytes each). In a branch: position, key size (4 each),
- * page (8). Positions count from the element.
+ * The size of an element. In a leaf: flags, position, key size, value size (4 bytes each). In a branch: position, key
+ * size (4 each), page id (8). Positions are relative to the element.
  */
 export const ELEMENT_BYTES = 16
 
-/** The flag of a leaf element whose value is a bucket. */
+/** Marks a leaf element whose value is a bucket. */
 export const BUCKET_FLAG = 1
-/** A bucket begins with its root page and a sequence (8 bytes each). If the root is 0, its only page follows inline. */
+/**
+ * A bucket starts with its root page id and a sequence number (8 bytes each). If the root is 0, its only page follows
+ * inline.
+ */
 export const BUCKET_HEADER = 16
 
 /** The offsets of the fields in pages 0 and 1. */
@@ -47,14 +51,17 @@ export function metaChecksum(page: Uint8Array): bigint {
   return hash
 }
 
-/** A key of the bucket `key`: the revision (8 bytes), `_`, the number of the change in it (8). A deletion has a `t` after that. */
+/**
+ * A key in the `key` bucket: the revision (8 bytes), `_`, and the change's index within the revision (8). Deletions
+ * append a `t`.
+ */
 export const REVISION_BYTES = 17
 /** The `_`. */
 export const REVISION_SEPARATOR = 0x5f
 /** The `t`. */
 export const TOMBSTONE = 0x74
 
-/** A value of the bucket `key`. A deletion has only the key. */
+/** A value in the `key` bucket. For a deletion, only the key is set. */
 export interface StoredKey {
   readonly key: Uint8Array
   readonly createRevision: number
@@ -74,7 +81,7 @@ export const storedKey: MessageType<StoredKey> = message<StoredKey>({
   lease: [6, leaseId],
 })
 
-/** A value of the bucket `lease`. */
+/** A value in the `lease` bucket. */
 export interface StoredLease {
   readonly id: bigint
   readonly ttlSeconds: number
@@ -86,7 +93,7 @@ export const storedLease: MessageType<StoredLease> = message<StoredLease>({
   ttlSeconds: [2, uint],
 })
 
-/** A value of the bucket `authUsers`. */
+/** A value in the `authUsers` bucket. */
 export interface StoredUser {
   readonly name: string
   /** A bcrypt hash. */
@@ -103,17 +110,17 @@ export const storedUser: MessageType<StoredUser> = message<StoredUser>({
   options: [4, optional(message<{ readonly noPassword: boolean }>({ noPassword: [1, bool] }))],
 })
 
-/** The kinds of permissions. */
+/** The permission types. */
 export const Access = { Read: 0, Write: 1, ReadWrite: 2 } as const
 
 export interface StoredPermission {
   readonly access: number
   readonly key: Uint8Array
-  /** Empty for one key, a zero byte for all keys from `key` on. */
+  /** Empty for a single key, or a zero byte for all keys starting at `key`. */
   readonly rangeEnd: Uint8Array
 }
 
-/** A value of the bucket `authRoles`. */
+/** A value in the `authRoles` bucket. */
 export interface StoredRole {
   readonly name: string
   readonly permissions: readonly StoredPermission[]

@@ -19,12 +19,12 @@ import type { EtcdChange, EtcdSnapshot, Report } from './reading.ts'
 
 const BATCH_BYTES = 4 * 1024 * 1024
 
-/** The log entry that stands for everything that etcd did. */
+/** The log entry that represents etcd's entire history. */
 const ENTRY = Object.freeze({ index: 1, term: 1 })
 
 /**
- * Writes a snapshot of etcd into an empty store. The result depends on nothing but the arguments, so members that are restored
- * one by one begin with the same state. Returns the position after which their logs begin.
+ * Writes an etcd snapshot into an empty store. The result depends only on the arguments, so members that are restored
+ * separately start with the same state. Returns the position after which their logs start.
  */
 export async function importSnapshot(
   snapshot: EtcdSnapshot,
@@ -50,14 +50,14 @@ export async function importSnapshot(
     batch = []
     report((written = bytes))
   }
-  // The logs of members that got different files or passwords must not match.
+  // Members that were restored with different files or passwords must not end up with matching logs.
   const applied = { ...ENTRY, checksum: crc32(snapshot.sha256, rights.checksum) }
   const meta = encodeMeta({
     ...EMPTY,
     ...hasher.parts,
     applied,
     revision: snapshot.revision,
-    // Not one less, as when a client of etcd compacts: the values that this revision replaced are gone.
+    // Do not subtract one, as we do when an etcd client compacts: the values that this revision replaced are gone.
     compactedRevision: snapshot.compactedRevision,
     lastRow: rows,
     rows,
@@ -85,7 +85,7 @@ function* rowsOf(snapshot: EtcdSnapshot): Generator<SnapshotRow> {
     if (place++ === snapshot.present[keys]) {
       keys++
       present |= 1 << changes.length
-      // In etcd, a key whose lease is missing stays for good.
+      // In etcd, a key whose lease is missing never expires.
       if (change.lease !== 0n && !leases.has(change.lease)) change = { ...change, lease: 0n }
     }
     changes.push(change)
@@ -99,8 +99,8 @@ function* rowsOf(snapshot: EtcdSnapshot): Generator<SnapshotRow> {
 }
 
 /**
- * Translates the users and roles. Their bcrypt hashes are of no use here, so only root gets a password, a new one.
- * Throws ConfigurationError if they do not fit, or if root would be locked out.
+ * Converts the users and roles. etcd's bcrypt hashes cannot be used here, so only root gets a password, and it is a
+ * new one. Throws ConfigurationError if they exceed Balsa's limits, or if root would be locked out.
  */
 export async function importRights(
   snapshot: EtcdSnapshot,
@@ -121,7 +121,7 @@ export async function importRights(
     throw refused(
       `has a user or role ${JSON.stringify(odd.name).replace(/\p{C}/gu, '?')} with an invalid name. ` + 'Names can have up to 128 characters, with no invisible characters or leading space: ' + 'replace it in etcd, then save a new snapshot',
     )
-  // A random salt would differ from member to member.
+  // Use the snapshot's hash as the salt, because a random one would differ between members.
   const password = rootPassword === undefined ? NO_BYTES : await hashPassword(rootPassword, sha256)
   const rights = new Rights({
     enabled: authEnabled,
@@ -138,7 +138,7 @@ export async function importRights(
   return rights
 }
 
-/** Returns none for an empty range, which older versions of etcd accept. */
+/** Returns no permission for an empty range, which older etcd versions accept. */
 function permissionOf({ access, key: from, rangeEnd }: StoredPermission): Permission[] {
   const isOpen = rangeEnd.length === 1 && rangeEnd[0] === 0
   const to = isOpen ? NO_BYTES : rangeEnd.length === 0 ? keyAfter(from) : rangeEnd

@@ -21,13 +21,16 @@ import {
   TOMBSTONE,
 } from './format.ts'
 
-/** A snapshot of etcd that has been checked from end to end. */
+/** An etcd snapshot that has been fully verified. */
 export interface EtcdSnapshot extends History {
-  /** For messages. */
+  /** The file name, for error messages. */
   readonly name: string
   /** The hash of its pages. */
   readonly sha256: Buffer
-  /** False if the file does not state that hash, like `member/snap/db`. Then only its structure was checked. */
+  /**
+   * False if the file does not include that hash, as with `member/snap/db`. In that case, only its structure was
+   * verified.
+   */
   readonly hasChecksum: boolean
   readonly compactedRevision: number
   readonly leases: readonly StoredLease[]
@@ -35,17 +38,19 @@ export interface EtcdSnapshot extends History {
   readonly roles: readonly StoredRole[]
   readonly authEnabled: boolean
   readonly authRevision: number
-  /** Reads the changes again, the oldest first. The file must still be open. */
+  /** Rereads the changes, oldest first. The file must still be open. */
   changes(): Iterable<EtcdChange>
 }
 
 interface History {
   readonly revision: number
-  /** The end of the last run of revisions without changes, as a restore leaves it; 0 if there is none. */
+  /**
+   * The end of the last range of revisions that have no changes, which a restore leaves behind; 0 if there is none.
+   */
   readonly sparseUpTo: number
-  /** For each key that exists, the place of its newest change among all changes. Ascending. */
+  /** For each existing key, the index of its latest change among all changes, in ascending order. */
   readonly present: Float64Array
-  /** The size of all keys and values. */
+  /** The total size of all keys and values. */
   readonly bytes: number
 }
 
@@ -55,18 +60,18 @@ export interface EtcdChange extends ChangeNumbers {
   readonly value: Uint8Array | undefined
 }
 
-/** Called now and then with the number of bytes done. It may throw to stop the work. */
+/** Called periodically with the number of bytes processed. Throw to abort. */
 export type Report = (bytes: number) => void
 
-/** Progress is reported, and signals get a turn, after this many bytes. */
+/** After this many bytes, report progress and yield to the event loop so that signals are handled. */
 const TURN_BYTES = 1024 * 1024
 
-/** Every page size is a multiple of this, so the size of a file tells whether a hash follows its pages. */
+/** Every page size is a multiple of this, so the file size reveals whether a hash follows the pages. */
 const SECTOR = 512
 
 /**
- * Checks a file of `etcdctl snapshot save`, or etcd's database file. Keeps the names of its keys in memory meanwhile, but
- * neither values nor history. Throws DamagedDataError.
+ * Verifies a file from `etcdctl snapshot save`, or etcd's database file. Holds the key names in memory while doing
+ * so, but not the values or the history. Throws DamagedDataError.
  */
 export async function readEtcdSnapshot(
   file: FileHandle,
@@ -164,7 +169,9 @@ async function checkedHistory(bolt: BoltReader, compactedRevision: number, repor
   return { revision, sparseUpTo, bytes, present: Float64Array.from(newest.values()).sort() }
 }
 
-/** Returns undefined for the empty entry with which `etcdutl snapshot restore --bump-revision` raises the revision. */
+/**
+ * Returns undefined for the empty entry that `etcdutl snapshot restore --bump-revision` writes to raise the revision.
+ */
 function changeOf(entry: BoltEntry): EtcdChange | undefined {
   const isDeletion = entry.key[REVISION_BYTES] === TOMBSTONE
   if (entry.key.length !== REVISION_BYTES + Number(isDeletion) || entry.key[8] !== REVISION_SEPARATOR)
@@ -196,7 +203,7 @@ function leaseOf({ key, value }: BoltEntry): StoredLease {
   return lease
 }
 
-/** Reads the revision at the start of a key or a value; 0 if the entry is missing. */
+/** Reads the revision at the start of a key or value. Returns 0 if the entry is missing. */
 function numberIn(bytes: Buffer | undefined): number {
   if (bytes === undefined) return 0
   const number = bytes.length < 8 ? Infinity : Number(bytes.readBigUInt64BE())

@@ -6,19 +6,21 @@ import { writeFailure } from '../disk-failure.ts'
 import { SpaceFinder } from '../disk-space.ts'
 import { PRIVATE_FILE } from '../private-directory.ts'
 
-/** Files are synced after this many bytes. A large backlog would delay the syncs of a log on the same disk. */
+/**
+ * Files are synced after this many bytes, because a large backlog would delay the syncs of a log on the same disk.
+ */
 const SYNC_BYTES = 16 * 1024 * 1024
 
 export interface ScratchOptions {
   readonly directory: string
   /** A write that would leave less free space than this fails with DiskFullError. */
   readonly reserveBytes: number
-  /** Makes all further reads and writes fail. */
+  /** Once aborted, all further reads and writes fail. */
   readonly signal: AbortSignal
 }
 
 export interface ScratchFile {
-  /** Appends, and returns the position of the bytes. */
+  /** Appends the bytes and returns their offset. */
   append(bytes: Uint8Array): Promise<number>
   read(position: number, length: number): Promise<Buffer>
   /** Frees the space. */
@@ -37,7 +39,7 @@ export class Scratch implements AsyncDisposable {
     this.#space = new SpaceFinder(options.directory)
   }
 
-  /** A new file, which is created when it is first used. */
+  /** Returns a new file, which is created on first use. */
   file(): ScratchFile {
     let handle: Promise<FileHandle> | undefined
     let size = 0

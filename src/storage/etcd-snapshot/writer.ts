@@ -37,24 +37,25 @@ const BUCKETS = Object.freeze([
   'meta',
 ])
 
-/** etcd upgrades an older storage schema, and refuses a newer one. This is the first that has a version. */
+/** etcd upgrades an older storage schema but rejects a newer one. This is the first versioned schema. */
 const STORAGE_VERSION = '3.6.0'
 
-/** The place of a change's number within its revision, in a key of the bucket `key`. */
+/** The offset of a change's index within its revision, in a key of the `key` bucket. */
 const SUB_REVISION = 9
 const KEY_LENGTH_BYTES = 4
 
 export interface EtcdSnapshotOptions extends ScratchOptions {
-  /** Writes access control as switched off. Users and roles are kept. */
+  /** Writes the snapshot with access control turned off. Users and roles are kept. */
   readonly disableAuth?: boolean
 }
 
 /**
- * Turns a state into a file like those of `etcdctl snapshot save`. Call `begin`, build the state in `destination`, then
- * read `pieces`.
+ * Converts a state to the file format of `etcdctl snapshot save`. Call `begin`, build the state in `destination`,
+ * then read `chunks`.
  *
- * etcd wants all changes in the order of revisions. Those up to the compaction are in no order here, and some of them are
- * obsolete (see `Cleaning`). So they are first sorted by key, to find the newest of each, and then by revision with the rest.
+ * etcd needs all changes in revision order. In Balsa, the changes up to the compacted revision are unordered, and
+ * some are obsolete (see `Cleaner`). They are therefore sorted by key first, to find the latest for each key, and
+ * then by revision along with the rest.
  */
 export class EtcdSnapshotWriter implements AsyncDisposable {
   readonly destination: Destination = {
@@ -77,7 +78,7 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
     this.#byRevision = new ExternalSort(this.#scratch)
   }
 
-  /** Writes the whole file from a store's snapshot, and closes the snapshot as soon as it is read. */
+  /** Writes the entire file from a store's snapshot, which it closes as soon as it has been read. */
   static async from(snapshot: StateSnapshot, options: EtcdSnapshotOptions): Promise<EtcdSnapshotWriter> {
     const writer = new EtcdSnapshotWriter(options)
     const builder = new StateBuilder(snapshot.meta, writer.destination)
@@ -95,7 +96,7 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
     }
   }
 
-  /** Takes the state's meta record ahead of its rows. */
+  /** Sets the state's meta record. Call this before writing any rows. */
   begin(meta: Uint8Array): void {
     this.#meta = decodeMeta(meta)
   }
@@ -109,12 +110,12 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
     return this.#meta.rights.enabled && !this.#disableAuth
   }
 
-  /** The size of the finished file without its hash. */
+  /** The size of the finished file, excluding its hash. */
   get databaseBytes(): number {
     return this.#bolt.size
   }
 
-  /** Reads the finished file. The last piece is the hash of the others. */
+  /** Reads the finished file. The last chunk is the hash of the preceding ones. */
   async *pieces(): AsyncGenerator<Uint8Array> {
     const hash = createHash('sha256')
     for await (const piece of this.#bolt.pieces()) {
@@ -145,7 +146,7 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
   async #takeRow(row: Uint8Array): Promise<void> {
     for (const change = new RowReader(row); change.next();) {
       const { key, revision, isDeletion } = change
-      // Until they are sorted, changes are numbered throughout. That keeps their order within a revision.
+      // Until they are sorted, changes are numbered globally, which preserves their order within a revision.
       const place = revisionKey(revision, this.#changes++, isDeletion)
       const entry = entryOf(change)
       const value = storedKey.encode(isDeletion ? { ...entry, modRevision: 0 } : entry)
@@ -156,11 +157,11 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
 
   async #finish(): Promise<void> {
     const { revision, compactedRevision, rights } = this.#meta
-    // etcd can still watch the revision that it was compacted to. Balsa has dropped the changes that made it.
+    // etcd can still watch from the revision it was compacted to, whereas Balsa has dropped that revision's changes.
     const compacted = compactedRevision === 0 ? 0 : Math.min(compactedRevision + 1, revision)
     await this.#keepNewest(compacted)
     const last = await this.#putChanges()
-    // A restored cluster begins above its last change. `etcdutl --bump-revision` marks that in the same way.
+    // A restored cluster starts above its last change. `etcdutl --bump-revision` records that the same way.
     if (revision > Math.max(1, last, compacted)) await this.#bolt.put('key', revisionKey(revision), NO_BYTES)
     await this.#putRights(rights.table)
     const compaction = compacted === 0 ? [] : ['finishedCompactRev', 'scheduledCompactRev']
@@ -174,11 +175,14 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
     await this.#bolt.finish()
   }
 
-  /** Passes on the newest change of each key up to the compaction, except for deletions that nobody can watch. */
+  /**
+   * Keeps the latest change to each key up to the compacted revision, except for deletions that can no longer be
+   * watched.
+   */
   async #keepNewest(compacted: number): Promise<void> {
     const keep = async ([place, value]: Entry): Promise<void> => {
       if (place[REVISION_BYTES] === TOMBSTONE && revisionIn(place) < compacted) return
-      // Copied, or a few survivors would keep many blocks in memory.
+      // Copy them, or a few surviving entries would keep many blocks in memory.
       await this.#byRevision.add([Buffer.from(place), Buffer.from(value)])
     }
     let newest: { key: Buffer; change: Entry } | undefined
@@ -219,11 +223,12 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
         user.name,
         storedUser.encode({
           name: user.name,
-          // etcd cannot check a hash of scrypt. An empty one matches no password.
+          // etcd cannot verify scrypt hashes. An empty hash matches no password.
           password: NO_BYTES,
           // etcd finds a user's roles, and a role's permissions, by binary search.
           roles: user.roles.toSorted(compareNames),
-          // Such a user could never get a password in etcd. One who came from there may only have lost it on the way.
+          // A `noPassword` user can never be given a password in etcd, and a user imported from etcd may only lack
+          // one because the import dropped it.
           options: { noPassword: false },
         }),
       ]),
@@ -245,7 +250,7 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
 }
 
 function permissionOf({ from, to, read, write }: Permission): StoredPermission {
-  // etcd has no empty key. A zero byte stands for both ends of the key space.
+  // etcd has no empty key. A zero byte represents either end of the key space.
   const bound = (key: Uint8Array): Uint8Array => (key.length === 0 ? Buffer.alloc(1) : key)
   return {
     access: read && write ? Access.ReadWrite : read ? Access.Read : Access.Write,
@@ -266,7 +271,7 @@ function revisionIn(place: Buffer): number {
   return Number(place.readBigUInt64BE())
 }
 
-/** A sort key that puts the changes of a key together, the oldest first. */
+/** A sort key that groups the changes to each key, oldest first. */
 function joinKey(key: Buffer, place: Buffer): Buffer {
   const joined = Buffer.allocUnsafe(KEY_LENGTH_BYTES + key.length + place.length)
   joined.set(key, joined.writeUInt32BE(key.length))

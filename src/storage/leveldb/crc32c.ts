@@ -1,14 +1,14 @@
 /**
- * CRC32C (Castagnoli), the checksum in LevelDB's files. Node only has CRC32. This implementation uses tables and takes
- * sixteen bytes a round ("slicing", Kounavis and Berry, 2005), at over 1 GB/s. It requires a little-endian machine, as
- * do LevelDB's prebuilt binaries.
+ * CRC32C (Castagnoli), the checksum used in LevelDB's files. Node.js only provides CRC32. This table-driven
+ * implementation processes 16 bytes per round ("slicing", Kounavis and Berry, 2005), at over 1 GB/s. It requires a
+ * little-endian machine, as do LevelDB's prebuilt binaries.
  */
 
 /** Reversed polynomial. */
 const POLYNOMIAL = 0x82f6_3b78
 const ROUND = 16
 
-/** 16 tables of 256 entries. Table `k` has the effect of a byte after `k` more bytes. */
+/** 16 tables of 256 entries. Table `k` holds the contribution of a byte that is followed by `k` more bytes. */
 const TABLES = tables()
 
 const NO_WORDS = new Int32Array(0)
@@ -34,7 +34,7 @@ export function crc32c(bytes: Uint8Array, start = 0, end = bytes.length): number
   const t = TABLES
   let crc = -1
   let i = start
-  // Single bytes up to the first aligned word.
+  // Process single bytes up to the first aligned word.
   while (i < end && ((bytes.byteOffset + i) & 3) !== 0) crc = (crc >>> 8) ^ t[(crc ^ bytes[i++]!) & 0xff]!
   // Without a full round, `i` may not be aligned, and Int32Array would throw.
   const rounds = ((end - i) >> 2) & ~3
@@ -66,7 +66,10 @@ export function crc32c(bytes: Uint8Array, start = 0, end = bytes.length): number
   return ~crc >>> 0
 }
 
-/** Computes a checksum as LevelDB stores it: rotated, and with a constant added, to avoid the CRC of a CRC. */
+/**
+ * Computes a checksum the way LevelDB stores it: rotated and offset by a constant, to avoid computing the CRC of a
+ * CRC.
+ */
 export function maskedCrc32c(bytes: Uint8Array, start: number, end: number): number {
   const crc = crc32c(bytes, start, end)
   return (((crc >>> 15) | (crc << 17)) + 0xa282_ead8) >>> 0

@@ -6,12 +6,12 @@ import { BLOCK_SIZE, RecordLogReader, type RecordLog } from './record-log.ts'
 /** Called with the number of bytes about to be read. Resolves when they may be read. */
 export type Pace = (bytes: number) => Promise<void> | void
 
-/** A file of the database is missing, or not as LevelDB wrote it. The message contains its path. */
+/** A database file is missing or corrupt. The message includes its path. */
 export class FileDamage extends Error {
   override readonly name = 'CorruptFileError'
 }
 
-/** The files that make up the database at one moment. */
+/** The files that make up the database at one point in time. */
 export interface LiveFiles {
   readonly manifest: string
   readonly tables: ReadonlyMap<number, TableEntry>
@@ -20,12 +20,12 @@ export interface LiveFiles {
   readonly lastSequence: number
 }
 
-/** A whole number of blocks. */
+/** A multiple of the block size. */
 const READ_BYTES = 32 * BLOCK_SIZE
 
 /**
- * Finds the files of the database: CURRENT names MANIFEST, which names the others. Throws FileDamage if one of these
- * two, or the oldest write-ahead file in use, is missing or broken.
+ * Finds the database's files: CURRENT names the MANIFEST, which names the rest. Throws CorruptFileError if either of
+ * them, or the oldest write-ahead file in use, is missing or corrupt.
  */
 export async function readLiveFiles(directory: string, pace: Pace): Promise<LiveFiles> {
   const manifest = await readCurrent(directory)
@@ -47,12 +47,14 @@ export async function readLiveFiles(directory: string, pace: Pace): Promise<Live
   return { manifest, tables, writeAhead, lastSequence }
 }
 
-/** The path of a write-ahead file. */
 export function writeAheadPath(directory: string, number: number): string {
   return path.join(directory, `${String(number).padStart(6, '0')}.log`)
 }
 
-/** Reads and checks a file in the log format. Cuts each record to `keep` bytes. Throws FileDamage if it is missing. */
+/**
+ * Reads and verifies a file in the log format, truncating each record to `keep` bytes. Throws CorruptFileError if the
+ * file is missing.
+ */
 export async function readRecordLog(location: string, keep: number, pace: Pace): Promise<RecordLog> {
   return withFile(location, async (file, size) => {
     const reader = new RecordLogReader(keep)
@@ -69,7 +71,9 @@ export async function readRecordLog(location: string, keep: number, pace: Pace):
   })
 }
 
-/** Opens a file and passes it to `use`. Throws FileDamage if it is missing, or if `use` throws FormatError. */
+/**
+ * Opens a file and passes it to `use`. Throws CorruptFileError if the file is missing or `use` throws FormatError.
+ */
 export async function withFile<T>(
   location: string,
   use: (file: FileHandle, size: number) => Promise<T>,
@@ -91,7 +95,7 @@ export async function withFile<T>(
   }
 }
 
-/** Fills the buffer from the file. Throws FormatError if the file ends too early. */
+/** Fills the buffer from the file. Throws FormatError if the file is too short. */
 export async function readFully(file: FileHandle, bytes: Buffer, offset: number): Promise<void> {
   for (let done = 0; done < bytes.length;) {
     const { bytesRead } = await file.read(bytes, done, bytes.length - done, offset + done)
@@ -100,7 +104,7 @@ export async function readFully(file: FileHandle, bytes: Buffer, offset: number)
   }
 }
 
-/** Makes the error for a flaw that no crash can have caused. */
+/** Creates the error for a defect that a crash cannot explain. */
 export function flawed(
   location: string,
   flaw: { readonly offset: number; readonly what: string },
@@ -149,7 +153,7 @@ const Tag = {
 
 const COMPARATOR = 'leveldb.BytewiseComparator'
 
-/** A table as described in MANIFEST. The keys are internal ones, with sequence number and type. */
+/** A table as described in the MANIFEST. The keys are internal keys, which include a sequence number and type. */
 export interface TableEntry {
   readonly number: number
   readonly size: number
@@ -159,14 +163,14 @@ export interface TableEntry {
 
 /** The files that make up the database, according to MANIFEST. */
 export interface Manifest {
-  /** By number. */
+  /** Keyed by file number. */
   readonly tables: ReadonlyMap<number, TableEntry>
-  /** Write-ahead files from this number on are part of the database. 0 if there is none yet. */
+  /** Write-ahead files with this number or higher are part of the database. 0 if there are none yet. */
   readonly logNumber: number
   readonly lastSequence: number
 }
 
-/** Replays the version edits of a MANIFEST. Throws FormatError where LevelDB does, or should. */
+/** Replays the version edits in a MANIFEST. Throws FormatError wherever LevelDB fails, or ought to. */
 export function replayManifest(edits: readonly Buffer[]): Manifest {
   const tables = new Map<number, TableEntry>()
   let logNumber: number | undefined

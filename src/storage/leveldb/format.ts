@@ -1,9 +1,12 @@
-/** A LevelDB file is not as LevelDB wrote it. The message describes the flaw, without the file's name. */
+/** A LevelDB file is malformed. The message describes the defect, but does not include the file name. */
 export class FormatError extends Error {
   override readonly name = 'FormatError'
 }
 
-/** Reads consecutive varints and length-prefixed bytes, as LevelDB encodes them. Throws FormatError at the end. */
+/**
+ * Reads consecutive varints and length-prefixed byte strings in LevelDB's encoding. Throws FormatError on reading
+ * past the end.
+ */
 export class Cursor {
   readonly #bytes: Buffer
   #position: number
@@ -17,7 +20,7 @@ export class Cursor {
     return this.#position >= this.#bytes.length
   }
 
-  /** A varint of up to 53 bits. */
+  /** Reads a varint of up to 53 bits. */
   uint(): number {
     let value = 0
     for (let scale = 1; scale < 2 ** 56; scale *= 128) {
@@ -34,7 +37,7 @@ export class Cursor {
     throw new FormatError('a varint is too large')
   }
 
-  /** The next `length` bytes, as a view. */
+  /** Returns a view of the next `length` bytes. */
   take(length: number): Buffer {
     const end = this.#position + length
     if (end > this.#bytes.length) throw new FormatError('a string is truncated')
@@ -43,7 +46,7 @@ export class Cursor {
     return taken
   }
 
-  /** Bytes preceded by their length, as a view. */
+  /** Returns a view of the next length-prefixed byte string. */
   bytes(): Buffer {
     return this.take(this.uint())
   }

@@ -1,14 +1,14 @@
 import { maskedCrc32c } from './crc32c.ts'
 
-/** LevelDB's log format (doc/log_format.md) has blocks of 32 KiB. A record consists of one or more fragments. */
+/** LevelDB's log format (doc/log_format.md) uses 32 KiB blocks. A record consists of one or more fragments. */
 export const BLOCK_SIZE = 32 * 1024
 
-/** Masked CRC32C of type and content, length, type. */
+/** A fragment header: the masked CRC32C of the type and content, the length, and the type. */
 const HEADER_SIZE = 7
 
 const Fragment = { Zero: 0, Full: 1, First: 2, Middle: 3, Last: 4 } as const
 
-/** A flaw in a file, and its offset. */
+/** A defect in a file, and its offset. */
 export interface Flaw {
   readonly offset: number
   readonly what: string
@@ -16,20 +16,20 @@ export interface Flaw {
 
 /** The contents of a file in the log format. */
 export interface RecordLog {
-  /** The records in order, each cut to the requested number of bytes. */
+  /** The records in order, each truncated to the requested length. */
   readonly records: readonly Buffer[]
-  /** The start of an unfinished write, as a crash leaves it at the end of a file. No complete record follows. */
+  /** The start of a torn write, which a crash can leave at the end of a file. No complete record follows it. */
   readonly torn: Flaw | undefined
-  /** A flaw that no crash can have caused, because complete records follow it. */
+  /** A defect that a crash cannot explain, because complete records follow it. */
   readonly damage: Flaw | undefined
 }
 
 /**
- * Reads a file in LevelDB's log format (write-ahead files, MANIFEST) block by block, and checks every fragment.
+ * Reads a file in LevelDB's log format (write-ahead files, MANIFEST) block by block, verifying every fragment.
  *
- * LevelDB itself skips flaws and continues after them. This reader is stricter. If records are written one at a time,
- * each synced before the next, then a crash can only leave an unfinished end. So a flaw counts as an unfinished end
- * only if no record begins after it. Otherwise it is damage.
+ * LevelDB itself skips over defects and carries on; this reader is stricter. If records are written one at a time,
+ * each synced before the next, a crash can only leave a torn tail. A defect is therefore treated as a torn write only
+ * if no record starts after it. Anything else is corruption.
  */
 export class RecordLogReader {
   readonly #keep: number
@@ -42,17 +42,17 @@ export class RecordLogReader {
   #partBytes = 0
   #recordOffset = 0
 
-  /** @param keep the number of bytes to return from the beginning of each record */
+  /** @param keep the number of bytes to keep from the start of each record */
   constructor(keep: number) {
     this.#keep = keep
   }
 
-  /** Takes the next block. All blocks except the last have BLOCK_SIZE bytes. */
+  /** Processes the next block. Every block except the last must be BLOCK_SIZE bytes long. */
   block(bytes: Buffer): void {
     let position = 0
     while (position + HEADER_SIZE <= bytes.length) {
       const length = this.#fragment(bytes, position)
-      // After a flaw, the rest of the block cannot be trusted: content could look like a fragment.
+      // After a defect, the rest of the block cannot be trusted, because record content could look like a fragment.
       if (length === undefined) break
       position += length
     }
@@ -66,7 +66,7 @@ export class RecordLogReader {
     return { records: this.#records, torn: this.#flaw, damage: this.#damage }
   }
 
-  /** Takes the fragment at `position`. Returns its length including the header, or undefined if it is invalid. */
+  /** Processes the fragment at `position`. Returns its length including the header, or undefined if it is invalid. */
   #fragment(bytes: Buffer, position: number): number | undefined {
     const at = this.#offset + position
     const length = bytes.readUInt16LE(position + 4)
@@ -89,7 +89,7 @@ export class RecordLogReader {
       return end - position
     }
     if (this.#parts === undefined) {
-      // After a flaw, this is the rest of a record in the unfinished end. Without one, its beginning is missing.
+      // After a defect, this is the remainder of a record in the torn tail. Otherwise, its first fragment is missing.
       if (this.#flaw === undefined) this.#damage ??= { offset: at, what: 'a record is missing its first fragment' }
     } else {
       this.#append(this.#parts, bytes.subarray(start, end))
@@ -101,7 +101,7 @@ export class RecordLogReader {
   #append(parts: Buffer[], content: Buffer): void {
     const wanted = content.subarray(0, this.#keep - this.#partBytes)
     this.#partBytes += wanted.length
-    // Copied, because the block's buffer is reused.
+    // Copy the bytes, because the block's buffer is reused.
     parts.push(Buffer.from(wanted))
   }
 
@@ -110,7 +110,10 @@ export class RecordLogReader {
     this.#parts = undefined
   }
 
-  /** Checks a rest shorter than a header: zeros at the end of a full block, or a header that the file's end cuts off. */
+  /**
+   * Checks a remainder shorter than a header: either zero padding at the end of a full block, or a header truncated
+   * by the end of the file.
+   */
   #trailer(bytes: Buffer, position: number): void {
     if (position === bytes.length) return
     const isZero = bytes.subarray(position).every((byte) => byte === 0)

@@ -2,7 +2,7 @@ import { maskedCrc32c } from './crc32c.ts'
 import { Cursor, FormatError } from './format.ts'
 import type { TableEntry } from './files.ts'
 
-/** LevelDB's table format (doc/table_format.md): data blocks, filter, metaindex, index, footer, without gaps. */
+/** LevelDB's table format (doc/table_format.md): data blocks, filter, metaindex, index and footer, with no gaps. */
 const FOOTER_SIZE = 48
 const MAGIC = 0xdb47_7524_8b80_fb57n
 /** Each block is followed by its type and the masked CRC32C of both. */
@@ -10,7 +10,7 @@ const TRAILER_SIZE = 5
 
 const BlockType = { Plain: 0, Snappy: 1 } as const
 
-/** The most bytes of blocks that are read at once. */
+/** The maximum number of block bytes in a single read. */
 const READ_BYTES = 1024 * 1024
 
 /** The position of a block. The size does not include the trailer. */
@@ -19,12 +19,15 @@ interface Handle {
   readonly size: number
 }
 
-/** Reads a part of the file. The bytes are valid until the next call. Throws FormatError if the file ends too early. */
+/**
+ * Reads a range of the file. The bytes are valid until the next call. Throws FormatError if the file is too short.
+ */
 export type ReadPart = (offset: number, length: number) => Promise<Buffer>
 
 /**
- * Checks a whole table: its size, the footer, and every block's checksum. Also checks that there are no gaps between
- * blocks, and that the first and last key (with sequence numbers) match MANIFEST. Throws FormatError.
+ * Verifies an entire table: its size, its footer and every block's checksum. Also checks that there are no gaps
+ * between blocks, and that the first and last keys (including their sequence numbers) match the MANIFEST. Throws
+ * FormatError.
  */
 export async function verifyTable(read: ReadPart, size: number, entry: TableEntry): Promise<void> {
   if (size !== entry.size) throw new FormatError(`it is ${size} bytes long instead of ${entry.size}`)
@@ -83,7 +86,7 @@ async function readBlock(read: ReadPart, block: Handle): Promise<Buffer> {
   return raw
 }
 
-/** Checks a block with its trailer. */
+/** Verifies a block against its trailer. */
 function checkBlock(raw: Buffer, offset: number): void {
   const end = raw.length - 4
   if (maskedCrc32c(raw, 0, end) !== raw.readUInt32LE(end)) {
@@ -105,7 +108,7 @@ function handlesOf(content: Buffer): Handle[] {
   return [...entriesOf(content)].map(({ value }) => handleOf(new Cursor(value)))
 }
 
-/** The entries of a block. Each key is stored as the difference from the previous one. */
+/** Yields the entries of a block. Each key is prefix-compressed against the previous one. */
 function* entriesOf(content: Buffer): Generator<{ shared: number; suffix: Buffer; value: Buffer }> {
   if (content.length < 4) throw new FormatError('one of its blocks is too short')
   const restarts = content.readUInt32LE(content.length - 4)
@@ -136,7 +139,7 @@ function assertKey(found: Buffer, named: Buffer, which: string): void {
   if (!found.equals(named)) throw new FormatError(`its ${which} key does not match MANIFEST`)
 }
 
-/** Groups consecutive blocks that are read at once. */
+/** Groups consecutive blocks so that each group takes a single read. */
 function* runsOf(blocks: readonly Handle[]): Generator<[Handle, ...Handle[]]> {
   let run: Handle[] = []
   for (const block of blocks) {
@@ -150,12 +153,12 @@ function* runsOf(blocks: readonly Handle[]): Generator<[Handle, ...Handle[]]> {
   if (run.length > 0) yield run as [Handle, ...Handle[]]
 }
 
-/** The most bytes that one byte can stand for: three bytes copy up to 64. */
+/** The maximum compression ratio: a three-byte element can copy up to 64 bytes. */
 const LARGEST_RATIO = 22
 
 /**
- * Expands a block that was compressed with Snappy (google/snappy, format_description.txt). Throws FormatError if it is
- * invalid. Speed does not matter, because only indexes and the ends of tables are expanded here.
+ * Decompresses a Snappy block (google/snappy, format_description.txt). Throws FormatError if it is invalid. Speed
+ * does not matter, because only the indexes and the first and last block of each table are decompressed here.
  */
 export function expandSnappy(compressed: Buffer): Buffer {
   const cursor = new Cursor(compressed)
@@ -181,7 +184,10 @@ export function expandSnappy(compressed: Buffer): Buffer {
   return output
 }
 
-/** Decodes an element: a literal (offset 0), whose bytes follow, or a copy of output from `offset` bytes before. */
+/**
+ * Decodes an element: either a literal (offset 0), whose bytes follow, or a copy of the output from `offset` bytes
+ * back.
+ */
 function elementOf(tag: number, cursor: Cursor): { length: number; offset: number } {
   const high = tag >>> 2
   switch (tag & 3) {

@@ -14,31 +14,31 @@ import {
 import { verifyTable } from './table.ts'
 
 export interface VerifyOptions {
-  /** Slows the reading down. Default: full speed. */
+  /** Throttles reading. Default: full speed. */
   readonly pace?: Pace
-  /** Called from time to time with the bytes checked so far, and the total. */
+  /** Called periodically with the number of bytes verified so far, and the total. */
   readonly progress?: (bytes: number, ofBytes: number) => void
 }
 
-/** The number of files and bytes that were checked. */
+/** The number of files and bytes that were verified. */
 export interface Verified {
   readonly files: number
   readonly bytes: number
 }
 
-/** A batch begins with its sequence number (8 bytes) and the number of its changes (4). */
+/** A batch starts with its sequence number (8 bytes) and its change count (4). */
 const BATCH_HEAD = 12
 
-/** The number of attempts to read files that change at the same time. */
+/** The maximum number of attempts to read files that are being modified concurrently. */
 const ATTEMPTS = 5
 
 /**
- * Checks every file of a LevelDB database: CURRENT, MANIFEST, every table with all its blocks, and the write-ahead
- * files, which must follow each other without a gap. Does not use LevelDB, whose recovery silently drops what it cannot
- * read. An unfinished end of the newest write-ahead file is not damage, because a crash can cause it.
+ * Verifies every file of a LevelDB database: CURRENT, MANIFEST, every block of every table, and the write-ahead
+ * files, which must be contiguous. It bypasses LevelDB, whose recovery silently drops whatever it cannot read. A torn
+ * tail in the newest write-ahead file is not corruption, because a crash can cause it.
  *
- * LevelDB may have the database open at the same time. So damage to a file only counts if the file is still part of the
- * database afterwards. Throws FileDamage, which names the file, and any error from reading.
+ * LevelDB may have the database open concurrently, so a corrupt file only counts if it is still part of the database
+ * afterward. Throws CorruptFileError, naming the file, and rethrows read errors.
  */
 export async function verifyDatabase(directory: string, options: VerifyOptions = {}): Promise<Verified> {
   const check = new Check(directory, options)
@@ -107,7 +107,8 @@ class Check {
   async writeAhead(): Promise<void> {
     await this.#settled(async () => {
       const { writeAhead, lastSequence } = await this.live()
-      // The first batch may begin before the end of the tables, but not after it. The others follow without a gap.
+      // The first batch may start before the end of the tables, but not after it. The remaining batches must be
+      // contiguous.
       let next: number | undefined
       let torn: FileDamage | undefined
       for (const number of writeAhead) {
@@ -135,7 +136,9 @@ class Check {
     return path.join(this.#directory, `${String(number).padStart(6, '0')}.ldb`)
   }
 
-  /** Repeats `look` when it finds damage, until it finds the same damage twice in a row or `ATTEMPTS` is reached. */
+  /**
+   * Retries `read` while it finds corruption, until it fails the same way twice in a row or reaches `MAX_ATTEMPTS`.
+   */
   async #settled<T>(look: () => Promise<T>): Promise<T> {
     let before: string | undefined
     for (let attempt = 1; ; attempt++) {

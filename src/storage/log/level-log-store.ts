@@ -36,25 +36,28 @@ import { contradiction, sameHardState, type Mark } from './mark.ts'
 import { assertChained, mergeWrites } from './merge-writes.ts'
 
 /**
- * After cutting this many bytes, LevelDB is told to free their space. By itself it may keep gigabytes: it only cleans
- * up where something is written, and the cut entries lie in tables at the low end of the keys.
+ * After this many bytes have been trimmed, LevelDB is told to reclaim their space. Left to itself, it may keep
+ * gigabytes: it only compacts key ranges that are written to, and trimmed entries sit in tables at the low end of the
+ * key space.
  */
 const RECLAIM_BYTES = 128 * 1024 * 1024
 
-/** The database and the file of a log store. It closes them when it is closed. */
+/** The database and the mark file of a log store. Closing the store closes both. */
 export interface LevelLogStoreOptions {
   readonly database: Database
   readonly mark: Mark
-  /** The data directory, for messages. */
+  /** The data directory, for error messages. */
   readonly path: string
 }
 
 /**
- * The log in LevelDB. Every append is one synced batch: a record of the new entries (in the bytes that the peers get),
- * the changes by truncation, and the log's state. Then the mark is written. `log-records.ts` describes the layout.
+ * The Raft log, stored in LevelDB. Each append is one synced batch containing a record of the new entries (encoded
+ * exactly as they are sent to peers), any truncation, and the log's state. The mark is written afterward. See
+ * `log-records.ts` for the layout.
  *
- * Files of a fixed size, as etcd has them, would sync faster, because the inode of a growing file is written, too. A prototype
- * did a quarter more puts with 16 in flight, and no more with one. That is not worth a second log with a recovery of its own.
+ * Preallocated files, as in etcd, would sync faster, because syncing a growing file also writes its inode. A
+ * prototype handled 25% more puts with 16 in flight, and no more with one. That does not justify a second log
+ * implementation with its own recovery.
  */
 export class LevelLogStore implements LogStore {
   readonly #database: Database
@@ -68,15 +71,18 @@ export class LevelLogStore implements LogStore {
   #underWay = Promise.resolve()
   #failure: Error | undefined
   #cutPoints = new CutPoints()
-  /** The log is to be cut up to here; undefined if nothing is left to cut. */
+  /** The position to trim the log to, or undefined if there is nothing left to trim. */
   #cutTarget: LogPosition | undefined
-  /** The next append deletes this piece. */
+  /** The records that the next append deletes. */
   #piece: CutPiece | undefined
   #preparing = false
-  /** Bytes cut since LevelDB was last told to free space. */
+  /** Bytes trimmed since LevelDB was last told to reclaim space. */
   #goneBytes = 0
   #reclaiming = false
-  /** Grows before and after each truncation. If it is even and stays the same, none disturbed a read. */
+  /**
+   * Incremented before and after each truncation. If it is even and unchanged across a read, no truncation
+   * interfered.
+   */
   #truncations = 0
 
   constructor(options: LevelLogStoreOptions) {
@@ -86,9 +92,9 @@ export class LevelLogStore implements LogStore {
   }
 
   /**
-   * Makes an empty log whose state machine is in `stateDirectory`. Called once, at the first start, before `open`.
+   * Creates an empty log whose state is in `stateDirectory`. Called once, on the first start, before `open`.
    *
-   * @param boundary the last entry that this state already holds
+   * @param boundary the last entry that this state already includes
    */
   async create(stateDirectory: string, boundary: LogPosition = LOG_START): Promise<void> {
     const state: LogState = {
@@ -127,7 +133,7 @@ export class LevelLogStore implements LogStore {
     })
     this.#state = state
     this.#configurations = found.configurations.map(({ index }) => index)
-    // The newest one may have been cut off. The state knows it.
+    // The latest configuration entry may have been trimmed, but the state record still has its index.
     if (this.#configurations.length === 0 && state.membershipIndex > 0)
       this.#configurations.push(state.membershipIndex)
     const { currentTerm, votedFor, abstainsMs, stateDirectory } = state
@@ -152,7 +158,7 @@ export class LevelLogStore implements LogStore {
     try {
       await work
     } catch (error) {
-      // The failed batch may or may not be on disk, so nothing may be added after it.
+      // The failed batch may or may not be on disk, so nothing can be appended after it.
       this.#failure = error instanceof Error ? error : new Error(String(error))
       throw error
     } finally {
@@ -174,7 +180,7 @@ export class LevelLogStore implements LogStore {
         return await readEntries(this.#database, this.#path, boundary, { from, upTo: last, maxBytes })
       } catch (error) {
         if (truncations === this.#truncations && truncations % 2 === 0) {
-          // The entry before `from` may just have been cut.
+          // The entry before `from` may have just been trimmed.
           if (boundary === this.#openState().boundary && (this.#piece === undefined || !this.#appending))
             throw error
           await this.#underWay
@@ -212,7 +218,7 @@ export class LevelLogStore implements LogStore {
     await this.#mark.close()
   }
 
-  /** Looks for the next piece to cut, in the background. */
+  /** Finds the next batch to trim, in the background. */
   #prepareCut(): void {
     const { boundary } = this.#openState()
     const target = this.#cutTarget
@@ -257,7 +263,7 @@ export class LevelLogStore implements LogStore {
     const bytes = putEntries(batch, entries)
     const configurations = this.#configurationsWith(entries)
     const last = entries[entries.length - 1]
-    // No spread here: V8 takes a microsecond for each property that follows one.
+    // Avoid spread syntax here: V8 takes a microsecond for each property that follows a spread.
     const next: LogState = {
       batchNumber: state.batchNumber + 1,
       currentTerm: hardState.currentTerm,
@@ -285,7 +291,7 @@ export class LevelLogStore implements LogStore {
     }
   }
 
-  /** Notes that the entries up to `upTo` are gone. */
+  /** Records that the entries up to `upTo` have been trimmed. */
   #cutOff(upTo: LogIndex): void {
     const before = this.#cutPoints.bytes
     this.#cutPoints.cut(upTo)
@@ -296,7 +302,7 @@ export class LevelLogStore implements LogStore {
     const done = (): void => {
       this.#reclaiming = false
     }
-    // A failure here only costs space. If the disk is broken, the next append fails.
+    // A failure here only wastes space. If the disk is failing, so will the next append.
     this.#database.compactRange(ENTRY_KEYS.gte, indexKey(upTo)).then(done, done)
   }
 
@@ -309,7 +315,7 @@ export class LevelLogStore implements LogStore {
     this.#state = next
   }
 
-  /** Lets the log begin after a snapshot and puts the snapshot's state in force, in one batch. */
+  /** Restarts the log after a snapshot and makes the snapshot's state current, in a single batch. */
   async #reset(state: LogState, hardState: HardState, reset: LogReset): Promise<void> {
     const { boundary, keepSuffix, directory } = reset
     if (boundary.index <= state.boundary.index) {
@@ -343,7 +349,7 @@ export class LevelLogStore implements LogStore {
     this.#truncations++
   }
 
-  /** Splits the record that holds the boundary: the entries after the boundary become a record of their own. */
+  /** Splits the record that contains the boundary, moving the entries after the boundary into their own record. */
   async #keepRest(batch: DatabaseBatch, boundary: LogPosition): Promise<void> {
     const [record] = await firstRows(this.#database, recordsBackFrom(boundary.index), 1)
     const entries = record === undefined ? [] : decodeEntries(record[1], undefined)
@@ -357,8 +363,8 @@ export class LevelLogStore implements LogStore {
   }
 
   /**
-   * Removes the entries from `from` on. Deletes the later records and shortens the one that holds `from`.
-   * Returns the checksum of the last entry that stays.
+   * Removes the entries starting at `from`, by deleting the later records and shortening the one that contains
+   * `from`. Returns the checksum of the last remaining entry.
    */
   async #truncate(batch: DatabaseBatch, from: LogIndex, boundary: LogPosition): Promise<number> {
     const iterator = this.#database.iterator({ ...ENTRY_KEYS, gte: indexKey(from) })
@@ -398,7 +404,7 @@ export class LevelLogStore implements LogStore {
   }
 }
 
-/** The range of the records with held writes: before those of entries (see `log-records.ts`). */
+/** The key range of the held-write records, which sort before the entry records (see `log-records.ts`). */
 const HELD_KEYS = { gte: indexKey(0), lt: indexKey(1) } as const
 
 const ID_BYTES = 6
@@ -409,7 +415,7 @@ function heldKey(id: number): Uint8Array {
   return key
 }
 
-/** Adds the changes of the held writes to a batch. Returns the number of records after it. */
+/** Adds the changes to the held writes to a batch. Returns the resulting number of records. */
 function writeHeld(batch: DatabaseBatch, held: HeldChanges | undefined, count: number): number {
   if (held === undefined) return count
   const { added, removed } = held
@@ -419,7 +425,10 @@ function writeHeld(batch: DatabaseBatch, held: HeldChanges | undefined, count: n
   return count + 1 - removed.length
 }
 
-/** Reads all held writes, in order. Throws DamagedDataError if a record is broken, or if there are not `count`. */
+/**
+ * Reads all held writes, in order. Throws DamagedDataError if a record is corrupt or there are not exactly `count`
+ * records.
+ */
 async function readHeld(database: Database, path: string, count: number): Promise<HeldRecord[]> {
   const found: HeldRecord[] = []
   const iterator = database.iterator(HELD_KEYS)

@@ -2,25 +2,27 @@ import type { LogIndex, LogPosition } from '../../raft/types.ts'
 import type { Database } from '../disk.ts'
 import { indexKey, indexOfKey } from './log-records.ts'
 
-/** The distance between two cut points, and the smallest piece that is cut: about this many bytes of entries. */
+/**
+ * The approximate distance between trim points, in bytes of entries. It is also the smallest amount that is trimmed.
+ */
 export const CUT_STEP_BYTES = 256 * 1024
 
 /**
- * The most cut points that one piece spans, and the most records in a piece that spans more than one.
- * Every second append deletes a piece, and one append may add more than one cut point.
+ * The maximum number of trim points that one batch spans, and the maximum number of records in a batch that spans
+ * more than one. Only every other append deletes a batch, and a single append may add several trim points.
  */
 const MOST_PLACES = 64
 const MOST_RECORDS = 1000
 
 interface CutPoint {
   readonly position: LogPosition
-  /** Bytes of entries up to this position, since counting began. */
+  /** The cumulative size of the entries up to this position, in bytes. */
   readonly bytes: number
 }
 
 /**
- * The places where a log can be cut. Each is the end of a record, because records are never split for a cut.
- * Only one about every `stepBytes` is remembered, so that a long log needs little memory.
+ * The positions at which a log can be trimmed. Each is the end of a record, because trimming never splits records.
+ * Only about one per `stepBytes` is kept, so a long log needs little memory.
  */
 export class CutPoints {
   readonly #stepBytes: number
@@ -32,12 +34,12 @@ export class CutPoints {
     this.#stepBytes = stepBytes
   }
 
-  /** The size of the log's entries in bytes, roughly. */
+  /** The approximate size of the log's entries, in bytes. */
   get bytes(): number {
     return this.#end - this.#begin
   }
 
-  /** Notes a new record of `bytes` bytes, whose last entry is `last`. */
+  /** Registers a new record of size `bytes` whose last entry is `last`. */
   added(last: LogPosition, bytes: number): void {
     this.#end += bytes
     if (this.#end - (this.#points.at(-1)?.bytes ?? this.#begin) < this.#stepBytes) return
@@ -45,7 +47,7 @@ export class CutPoints {
     this.#points.push({ position: { index, term, checksum }, bytes: this.#end })
   }
 
-  /** Notes that the entries from `from` on are gone. */
+  /** Registers that the entries starting at `from` were truncated. */
   truncated(from: LogIndex): void {
     const kept = this.#points.findLastIndex(({ position }) => position.index < from) + 1
     if (kept === this.#points.length) return
@@ -53,28 +55,28 @@ export class CutPoints {
     this.#end = this.#points.at(-1)?.bytes ?? this.#begin
   }
 
-  /** Notes that the entries up to `upTo` are gone. */
+  /** Registers that the entries up to `upTo` were trimmed. */
   cut(upTo: LogIndex): void {
     const gone = this.#points.findLastIndex(({ position }) => position.index <= upTo) + 1
     this.#begin = this.#points[gone - 1]?.bytes ?? this.#begin
     this.#points = this.#points.slice(gone)
   }
 
-  /** The last cut point at or before `upTo` with at least `keepBytes` of entries after it. */
+  /** Returns the last trim point at or before `upTo` that has at least `keepBytes` of entries after it. */
   find(upTo: LogIndex, keepBytes: number): LogPosition | undefined {
     return this.#points.findLast(
       ({ position, bytes }) => position.index <= upTo && this.#end - bytes >= keepBytes,
     )?.position
   }
 
-  /** The first cut points up to `upTo`, at which the next piece may end. */
+  /** Returns the first trim points up to `upTo`, which are the candidate ends of the next batch. */
   next(upTo: LogIndex): readonly LogPosition[] {
     const places = this.#points.slice(0, MOST_PLACES).map(({ position }) => position)
     return places.filter(({ index }) => index <= upTo)
   }
 }
 
-/** Whole records at the beginning of the log, deleted in one batch. */
+/** Complete records at the start of the log that are deleted together. */
 export interface CutPiece {
   readonly keys: readonly Uint8Array[]
   /** The last entry in these records. */
@@ -82,9 +84,9 @@ export interface CutPiece {
 }
 
 /**
- * Finds the next piece, which begins with entry `from`.
+ * Finds the next batch to trim, which starts at entry `from`.
  *
- * @param places the cut points where it may end, in order; at least one
+ * @param candidates the trim points at which it may end, in order; at least one
  */
 export async function nextPiece(
   database: Database,
@@ -102,7 +104,9 @@ export async function nextPiece(
   return { keys: await keysBetween(database, from, first.index), boundary: first }
 }
 
-/** Finds the keys of the records that begin from `from` to `upTo`, at most `limit`. Does not read the entries. */
+/**
+ * Finds the keys of up to `limit` records whose first index is between `from` and `upTo`. Does not read the entries.
+ */
 export async function keysBetween(
   database: Database,
   from: LogIndex,

@@ -15,8 +15,9 @@ export interface Wanted {
 }
 
 /**
- * Reads entries and the position before the first one, and verifies that they form a chain. Throws DamagedDataError
- * if an entry is missing or broken, BrokenInvariantError if `wanted.from` is at or below the boundary.
+ * Reads entries along with the position before the first one, and verifies their checksum chain. Throws
+ * DamagedDataError if an entry is missing or corrupt, and BrokenInvariantError if `request.from` is at or below the
+ * boundary.
  */
 export async function readEntries(
   database: Database,
@@ -56,7 +57,7 @@ export async function readEntries(
 
 class Reading {
   readonly entries: LogEntry[] = []
-  /** The entry before the first one wanted, as soon as it has been read. */
+  /** The entry before the first requested one, once it has been read. */
   before: LogPosition | undefined
   /** The last entry decoded. */
   last: LogPosition = { index: 0, term: 0, checksum: 0 }
@@ -70,7 +71,10 @@ class Reading {
     this.#wanted = wanted
   }
 
-  /** Takes the wanted entries of the record that begins with entry `index`. `seed`: checksum of the entry before it. */
+  /**
+   * Collects the requested entries from the record that starts at entry `index`. `seed` is the previous entry's
+   * checksum.
+   */
   record(key: Uint8Array, bytes: Uint8Array, index: LogIndex, seed: number): void {
     if (indexOfKey(key) !== index) this.missing(index)
     let entries
@@ -106,7 +110,7 @@ class Reading {
   }
 }
 
-/** Finds the record that holds the entry before `from`, and the checksum of the last entry before that record. */
+/** Finds the record that contains the entry before `from`, and the checksum of the last entry before that record. */
 async function recordBefore(
   database: Database,
   path: string,
@@ -128,7 +132,7 @@ function lastChecksum(record: Uint8Array): number {
   return Buffer.from(record.buffer, record.byteOffset, record.length).readUInt32LE(record.length - 4)
 }
 
-/** The first rows of a range, at most `count`. */
+/** Returns up to `count` rows from the start of a range. */
 export async function firstRows(
   database: Database,
   range: DatabaseRange,

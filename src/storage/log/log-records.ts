@@ -6,21 +6,21 @@ import { damaged } from '../disk-failure.ts'
 import type { Database, DatabaseBatch, DatabaseRange } from '../disk.ts'
 
 /**
- * The layout of the log's database. First comes one record with the log's state: four bytes of CRC32, then a LogState
- * message. After it come the writes that the node holds for its leader, and then the records of entries, each under the index of
- * its first entry.
+ * The layout of the log's database. The first record holds the log's state: a four-byte CRC32, then a LogState
+ * message. Next come the writes that the node holds for its leader, and then the entry records, each keyed by the
+ * index of its first entry.
  *
- * Nothing may come after the entries. Otherwise LevelDB would merge the table with the newest entries into each new
- * table, and write all of them a second time.
+ * Nothing may sort after the entries. Otherwise LevelDB would merge the table with the newest entries into each new
+ * table, writing them all a second time.
  */
 
 /** Sorts before all index keys, which are longer. */
 export const STATE_KEY: Uint8Array = Uint8Array.of(0)
 
-/** The limit for a record, unless a single entry is larger. It keeps reads of one entry small. */
+/** The maximum record size, unless a single entry is larger. It keeps single-entry reads small. */
 const MAX_RECORD_BYTES = 256 * 1024
 
-/** The key of the record that begins with `index`: 8 bytes, big-endian. */
+/** The key of the record that starts at `index`: 8 bytes, big-endian. */
 export function indexKey(index: LogIndex): Uint8Array {
   const key = Buffer.allocUnsafe(8)
   key.writeUInt32BE(Math.floor(index / 0x1_0000_0000), 0)
@@ -28,27 +28,27 @@ export function indexKey(index: LogIndex): Uint8Array {
   return key
 }
 
-/** The index that a key stands for; NaN if it is not an index key. */
+/** Decodes an index key. Returns NaN for any other key. */
 export function indexOfKey(key: Uint8Array): LogIndex {
   if (key.length !== 8) return Number.NaN
   const bytes = Buffer.from(key.buffer, key.byteOffset, key.length)
   return bytes.readUInt32BE(0) * 0x1_0000_0000 + bytes.readUInt32BE(4)
 }
 
-/** The range that holds exactly the records of entries. */
+/** The key range that contains exactly the entry records. */
 export const ENTRY_KEYS = { gte: indexKey(1), lt: Uint8Array.of(1) } as const
 
-/** The range of records that begin at or before `index`, the last one first. */
+/** The range of records that start at or before `index`, in reverse order. */
 export function recordsBackFrom(index: LogIndex): DatabaseRange {
   return { gte: ENTRY_KEYS.gte, lte: indexKey(index), reverse: true }
 }
 
-/** The record with the log's state, as key and value. */
+/** Encodes the log's state record as a key and a value. */
 export function stateRecord(state: LogState): [Uint8Array, Uint8Array] {
   return [STATE_KEY, sealed(encodeLogState(state))]
 }
 
-/** Puts the CRC32 of a record in front of it. */
+/** Prefixes a record with its CRC32. */
 export function sealed(encoded: Uint8Array): Uint8Array {
   const value = Buffer.allocUnsafe(4 + encoded.length)
   value.writeUInt32LE(crc32(encoded), 0)
@@ -56,14 +56,14 @@ export function sealed(encoded: Uint8Array): Uint8Array {
   return value
 }
 
-/** Returns a record without its CRC32; undefined if that is wrong. */
+/** Verifies and strips a record's CRC32. Returns undefined on a mismatch. */
 export function opened(value: Uint8Array): Uint8Array | undefined {
   const bytes = Buffer.from(value.buffer, value.byteOffset, value.length)
   const encoded = bytes.subarray(4)
   return bytes.length < 4 || bytes.readUInt32LE(0) !== crc32(encoded) ? undefined : encoded
 }
 
-/** Reads the log's state; undefined if there is none. Throws DamagedDataError if it is broken. */
+/** Reads the log's state. Returns undefined if there is none, and throws DamagedDataError if it is corrupt. */
 export function readState(database: Database, path: string): LogState | undefined {
   const value = database.getSync(STATE_KEY)
   if (value === undefined) return undefined
@@ -72,7 +72,7 @@ export function readState(database: Database, path: string): LogState | undefine
   return decodeLogState(encoded)
 }
 
-/** Adds entries to a batch: as a single record, unless they exceed MAX_RECORD_BYTES. Returns their size in bytes. */
+/** Adds entries to a batch, as a single record unless they exceed MAX_RECORD_BYTES. Returns their size in bytes. */
 export function putEntries(batch: DatabaseBatch, entries: readonly LogEntry[]): number {
   let total = 0
   for (let start = 0, end = 0; start < entries.length; start = end) {

@@ -12,10 +12,10 @@ import { ENTRY_KEYS, indexOfKey } from './log-records.ts'
 import type { OpenLogOptions, RecoveredLog } from './log-store.ts'
 import { positionOf } from './merge-writes.ts'
 
-/** One of the newest records, kept until the end of the log is found. */
+/** One of the most recent records, retained until the scan reaches the end of the log. */
 interface KeptRecord {
   readonly bytes: Uint8Array
-  /** The entry before its first one. */
+  /** The entry before the record's first entry. */
   readonly previous: LogPosition
 }
 
@@ -24,13 +24,13 @@ export interface ScanOptions extends OpenLogOptions {
   readonly recordRead?: (last: LogPosition, bytes: number) => void
 }
 
-/** The result of reading the whole log. */
+/** The result of scanning the entire log. */
 export type LogScan = Omit<RecoveredLog, 'hardState' | 'stateDirectory' | 'held'>
 
 /**
- * Reads the whole log and compares it with its state record. Throws DamagedDataError if an entry is missing, broken or
- * not chained to the one before, or if the log does not end where the last batch ended it. Throws WrongDirectoryError if a newer
- * version has written to it.
+ * Reads the entire log and checks it against its state record. Throws DamagedDataError if an entry is missing,
+ * corrupt or not chained to the previous one, or if the log does not end where the last batch left it. Throws
+ * WrongDirectoryError if a newer version has written to it.
  */
 export async function scanLog(
   database: Database,
@@ -145,7 +145,7 @@ class Scan {
     }
   }
 
-  /** A node that cannot apply what comes at the newest level must not start. */
+  /** A node must not start if it cannot apply entries at the log's latest feature level. */
   #checkLevel(entry: LogEntry): void {
     try {
       decodeFeatureLevel(entry.data)
@@ -162,7 +162,7 @@ class Scan {
     }
   }
 
-  /** Keeps only as many whole records as the tail may need, so that a long log does not fill the memory. */
+  /** Retains only as many complete records as the tail may need, so that a long log does not exhaust memory. */
   #keep(record: KeptRecord): void {
     this.#kept.push(record)
     this.#keptBytes += record.bytes.length
@@ -176,7 +176,7 @@ class Scan {
     if (surplus > 0) this.#kept.splice(0, surplus)
   }
 
-  /** The newest entries that fit in `tailBytes`. Decodes them again, from buffers that hold nothing else. */
+  /** Returns the newest entries that fit in `tailBytes`, decoded again from buffers that hold nothing else. */
   #tail(): { tail: LogEntry[]; tailPrevious: LogPosition } {
     const tail: LogEntry[] = []
     for (const group of grouped(this.#kept)) {
@@ -202,7 +202,10 @@ class Scan {
   }
 }
 
-/** Groups records into buffers of medium size: many small ones waste memory, and a huge one keeps all entries alive. */
+/**
+ * Groups records into medium-sized buffers: many small ones waste memory, and a single huge one keeps every entry
+ * alive.
+ */
 function* grouped(records: readonly KeptRecord[]): Generator<KeptRecord[]> {
   const limit = 64 * 1024
   let group: KeptRecord[] = []

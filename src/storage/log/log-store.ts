@@ -3,54 +3,54 @@ import type { PlacedConfiguration } from '../../raft/configuration.ts'
 import type { HardState, LogEntry, LogIndex, LogPosition, Term } from '../../raft/types.ts'
 import type { HeldChanges, HeldRecord } from '../../wire/fast-writes.ts'
 
-/** The contents of the log when a node starts. */
+/** The contents of the log at startup. */
 export interface RecoveredLog {
   readonly hardState: HardState
-  /** The entry before the log's first one; (0, 0, 0) until the log is compacted. */
+  /** The entry before the log's first entry; (0, 0, 0) until the log is trimmed. */
   readonly boundary: LogPosition
   readonly last: LogPosition
-  /** The first index of each run of entries of the same term, in order. */
+  /** The first index of each term in the log, in order. */
   readonly termStarts: readonly { readonly term: Term; readonly index: LogIndex }[]
   /** The configurations in the log, in order. */
   readonly configurations: readonly PlacedConfiguration[]
-  /** The newest entries, consecutive, up to the last; about as many as fit in `tailBytes`. */
+  /** The consecutive entries at the end of the log, about as many as fit in `tailBytes`. */
   readonly tail: readonly LogEntry[]
-  /** The entry before the first one of the tail. If the tail is empty, the log's last entry. */
+  /** The entry before the tail, or the log's last entry if the tail is empty. */
   readonly tailPrevious: LogPosition
-  /** The entry at `anchorIndex`; undefined if the log does not hold it. */
+  /** The entry at `anchorIndex`, or undefined if it is not in the log. */
   readonly anchor: LogPosition | undefined
-  /** The name of the state directory in force. */
+  /** The name of the current state's directory. */
   readonly stateDirectory: string
-  /** The writes that this node holds for its leader, outside of the log. */
+  /** The writes that this node holds for its leader, outside the log. */
   readonly held: readonly HeldRecord[]
 }
 
 export interface OpenLogOptions {
   /** The size of `RecoveredLog.tail`, in bytes. */
   readonly tailBytes: number
-  /** The index of `RecoveredLog.anchor`: the last entry that the state store holds. */
+  /** The index of `RecoveredLog.anchor`, which is the last entry included in the state store. */
   readonly anchorIndex: LogIndex
-  /** The approximate distance between two cut points, in bytes. Default: 256 KiB. */
+  /** The approximate distance between trim points, in bytes. Default: 256 KiB. */
   readonly cutStepBytes?: number
-  /** Called from time to time while a long log is read. */
+  /** Called periodically while a long log is being read. */
   readonly progress?: (entriesRead: number, ofEntries: number) => void
 }
 
-/** The persisted log, with term and vote. Only one append at a time. */
+/** The persistent log, along with the term and vote. Only one append may be in progress at a time. */
 export interface LogStore {
-  /** Reads and verifies the whole log. Throws DamagedDataError if it is not what was synced. */
+  /** Reads and verifies the entire log. Throws DamagedDataError if it differs from what was synced. */
   open(options: OpenLogOptions): Promise<RecoveredLog>
   /**
-   * Merges the writes into one synced batch and resolves when it is durable. A rejection is final: the node must stop.
-   * A write with a reset must be the only one, without held writes.
+   * Merges the writes into one synced batch, and resolves once it is durable. A rejection is fatal: the node must
+   * stop. A write with a reset must be the only write, and cannot be combined with held writes.
    *
-   * @param held the changes of the held writes. Default: none
+   * @param held changes to the held writes. Default: none
    */
   append(writes: readonly Write[], held?: HeldChanges): Promise<void>
   /**
-   * Reads the entries from `from` to `upTo` (both included), and the position before the first one. Returns as many as
-   * fit in `maxBytes`, but at least one. If the log no longer holds `from`, because it was truncated or cut since the
-   * caller looked, returns no entries and LOG_START. Throws DamagedDataError if an entry is missing or broken.
+   * Reads the entries from `from` to `upTo` (inclusive), along with the position before the first one. Returns as
+   * many as fit in `maxBytes`, but at least one. If `from` has been truncated or trimmed since the caller last
+   * checked, returns no entries and LOG_START. Throws DamagedDataError if an entry is missing or corrupt.
    */
   read(
     from: LogIndex,
@@ -58,20 +58,20 @@ export interface LogStore {
     maxBytes: number,
   ): Promise<{ previous: LogPosition; entries: LogEntry[] }>
   /**
-   * The number of the newest batch on disk. It grows with every append that writes something, also across restarts.
-   * A smaller number than before means that the log lost something.
+   * The number of the latest batch on disk. It increases with every append that writes something, even across
+   * restarts, so a decrease means that the log has lost data.
    */
   readonly batchNumber: number
-  /** The size of its entries in bytes, roughly. */
+  /** The approximate size of the log's entries, in bytes. */
   readonly bytes: number
-  /** The last cut point at or before `upTo` that leaves at least `keepBytes` of entries after it. */
+  /** Returns the last trim point at or before `upTo` that leaves at least `keepBytes` of entries after it. */
   cutPoint(upTo: LogIndex, keepBytes: number): LogPosition | undefined
   /**
-   * Deletes everything up to a cut point (§5). This happens piece by piece with the next appends, so that nobody waits
-   * for it. Until then, and after a crash, some of it may still be there.
+   * Deletes everything up to a trim point (§5). The deletion is spread over the following appends, so nothing waits
+   * for it. Until it finishes, or after a crash, some of the entries may still exist.
    */
   cut(upTo: LogPosition): void
-  /** True if the next append will delete a piece, even if it writes nothing else. */
+  /** True if the next append will trim some entries, even if it writes nothing else. */
   readonly cutReady: boolean
   close(): Promise<void>
 }

@@ -3,25 +3,24 @@ import type { HardState, NodeId, Term } from '../../raft/types.ts'
 import { BrokenInvariantError } from '../../errors.ts'
 import type { Disk, SlotFile } from '../disk.ts'
 
-/** The name of the file that holds the mark. */
 export const MARK_FILE = 'mark'
 
-/** Two pages, so that one write to the device never touches both slots. */
+/** The slots are in separate pages, so that a single device write never touches both. */
 const SLOT_DISTANCE = 4096
 
-/** Checksum, batch number, term and length of the vote. The vote itself follows. */
+/** The checksum, batch number, term and vote length. The vote itself follows. */
 const HEAD_SIZE = 4 + 8 + 8 + 1
 
-/** A state that the log has reached. If the log is ever found behind it, the log has lost something. */
+/** A point that the log is known to have reached. If the log is ever behind it, the log has lost data. */
 export interface MarkContent extends HardState {
-  /** The number of a synced batch of the log. */
+  /** The number of a log batch that has been synced. */
   readonly batchNumber: number
 }
 
 /**
- * A plain file beside the log that remembers how far the log got. LevelDB can lose its newest batches without an error,
- * if its write-ahead file is lost or broken. Only something outside of LevelDB can notice that. The mark has two slots
- * with checksums, written in turn, so that a torn write leaves the previous one intact.
+ * A plain file next to the log that records how far the log got. LevelDB can silently lose its latest batches if its
+ * write-ahead file is lost or corrupted, and only something outside LevelDB can detect that. The mark has two
+ * checksummed slots that are written alternately, so a torn write leaves the previous one intact.
  */
 export class Mark {
   readonly #file: SlotFile
@@ -35,12 +34,12 @@ export class Mark {
     this.#next = next
   }
 
-  /** The newest intact content; undefined if the file was missing, new, or broken in both slots. */
+  /** The latest intact content, or undefined if the file was missing, new, or corrupt in both slots. */
   get newest(): MarkContent | undefined {
     return this.#newest
   }
 
-  /** Reads the mark without creating it. Undefined if it is missing or broken in both slots. */
+  /** Reads the mark without creating it. Returns undefined if it is missing or corrupt in both slots. */
   static async read(disk: Disk): Promise<MarkContent | undefined> {
     return newestOf(slotsOf(await disk.readFile(MARK_FILE)))?.content
   }
@@ -52,14 +51,14 @@ export class Mark {
     return new Mark(file, found?.content, found === undefined ? 0 : 1 - found.slot)
   }
 
-  /** Writes without a sync, so a power loss may undo it. Throws DiskError or DiskFullError. */
+  /** Writes without syncing, so a power loss may undo it. Throws DiskError or DiskFullError. */
   write(content: MarkContent): void {
     this.#file.write(this.#next * SLOT_DISTANCE, this.#encode(content))
     this.#next = 1 - this.#next
     this.#newest = content
   }
 
-  /** Resolves when everything written is durable. Rejects with DiskError or DiskFullError. */
+  /** Resolves once all previous writes are durable. Rejects with DiskError or DiskFullError. */
   async sync(): Promise<void> {
     await this.#file.sync()
   }
@@ -82,7 +81,9 @@ export class Mark {
   }
 }
 
-/** Describes how the log contradicts the mark; undefined if it does not. The log may be ahead of the mark. */
+/**
+ * Describes how the log contradicts the mark, or returns undefined if it does not. The log may be ahead of the mark.
+ */
 export function contradiction(log: MarkContent, mark: MarkContent): string | undefined {
   if (log.batchNumber < mark.batchNumber) {
     return `the log ends at batch ${log.batchNumber}, but batch ${mark.batchNumber} had been written`

@@ -5,19 +5,19 @@ import { verifyChain } from '../../wire/entry.ts'
 
 /** The combined effect of several writes: the last hard state, and the entries that remain. */
 export interface MergedWrite {
-  /** Absent if unchanged. */
+  /** Undefined if unchanged. */
   readonly hardState: HardState | undefined
-  /** Absent if the log's beginning stays. If present, there are no entries. */
+  /** Undefined unless the log is reset, in which case there are no entries. */
   readonly reset: LogReset | undefined
-  /** Consecutive entries. They replace everything in the log from the first one's index on. */
+  /** Consecutive entries, which replace everything in the log starting at the first one's index. */
   readonly entries: readonly LogEntry[]
 }
 
 /**
- * Merges writes into one. Entries that a later write truncates are never written.
+ * Merges several writes into one. Entries that a later write truncates are never written.
  *
- * Throws BrokenInvariantError if the writes leave a gap, reach to or below the boundary, are not chained to
- * each other, or combine a reset with anything else.
+ * Throws BrokenInvariantError if the writes leave a gap, have an entry at or below the boundary, break the checksum
+ * chain, or combine a reset with anything else.
  *
  * @param boundary the index before the log's first entry
  * @param last the log's last index
@@ -33,7 +33,7 @@ export function mergeWrites(writes: readonly Write[], boundary: number, last: nu
     for (let position = 0; position < write.entries.length; position++) {
       const entry = write.entries[position]!
       const end = entries.length > 0 ? entries[entries.length - 1]!.index : last
-      // Only the first entry of a write may truncate what came before.
+      // Only the first entry of a write may truncate earlier entries.
       const fits = position === 0 ? entry.index > boundary && entry.index <= end + 1 : entry.index === end + 1
       if (!fits) {
         throw new BrokenInvariantError(
@@ -52,8 +52,8 @@ export function mergeWrites(writes: readonly Write[], boundary: number, last: nu
 }
 
 /**
- * Throws BrokenInvariantError if an entry is not chained to the one before it. Otherwise only the next start would
- * notice, when it is too late.
+ * Throws BrokenInvariantError if an entry is not chained to the previous one. Otherwise this would go unnoticed until
+ * the next start, when it is too late.
  */
 export function assertChained(entry: LogEntry, previousChecksum: number): void {
   try {
@@ -65,7 +65,6 @@ export function assertChained(entry: LogEntry, previousChecksum: number): void {
   }
 }
 
-/** The position of an entry. */
 export function positionOf(entry: LogEntry): LogPosition {
   return { index: entry.index, term: entry.term, checksum: entry.checksum }
 }

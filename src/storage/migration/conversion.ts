@@ -31,14 +31,14 @@ import {
   type OldRecord,
 } from './state-with-packs.ts'
 
-/** For a database that is only read. */
+/** Options for a database that is only read. */
 export const READING = Object.freeze({
   createIfMissing: false,
   writeBufferSize: 1024 * 1024,
   cacheSize: 4 * 1024 * 1024,
 })
 
-/** Its rows come in any order. So the larger the write buffer, the less LevelDB has to merge. */
+/** Rows arrive in random order, so a larger write buffer means less merging for LevelDB. */
 const SORTING = Object.freeze({
   createIfMissing: true,
   writeBufferSize: 64 * 1024 * 1024,
@@ -51,28 +51,31 @@ const BATCH_BYTES = 4 * 1024 * 1024
 export interface Conversion {
   readonly disk: Disk
   readonly clock: Clock
-  /** The state to read, open, and its size in bytes. Only a checkpoint that a crash interrupted is undone there. */
+  /**
+   * The open state to convert, and its size in bytes. It is only modified to roll back a checkpoint that a crash
+   * interrupted.
+   */
   readonly from: { readonly database: Database; readonly bytes: number }
-  /** The name of the new state. An existing one is replaced. */
+  /** The name of the new state. Any existing state with this name is replaced. */
   readonly to: string
-  /** The last entry that the state includes if it has no checkpoint yet. Absent if it must have one. */
+  /** The last entry that the state includes if it has no checkpoint yet. If omitted, a checkpoint is required. */
   readonly start?: LogPosition | undefined
-  /** Called often, with the bytes that are done and their approximate total. */
+  /** Called frequently with the number of bytes processed and the approximate total. */
   readonly progress?: ((done: number, total: number) => void) | undefined
 }
 
-/** The name of the database that sorts the history of a new state while it is made. */
+/** The name of the temporary database that sorts a new state's history during conversion. */
 export function sortingFor(name: string): string {
   return `${name}-sorting`
 }
 
 /**
- * Makes a state of today's format from one of format 4, which stored the present of each key under the key, and the history
- * in packs. Everything stays: keys, their history with its revisions, sessions, cluster time. Checks the old state as it reads
- * it, and the new one at the end.
+ * Converts a state to the current format from format 4, which stored each key's current value under the key itself
+ * and the history in packs. Everything is preserved: keys, their history and revisions, sessions and cluster time.
+ * The old state is verified as it is read, and the new one at the end.
  *
- * After a crash, it has to begin again. Meanwhile it takes about three times the space of the state. Throws DamagedDataError,
- * DiskError and DiskFullError.
+ * After a crash, the conversion has to start over. While it runs, it uses about three times the state's disk space.
+ * Throws DamagedDataError, DiskError and DiskFullError.
  */
 export async function convertState(conversion: Conversion): Promise<void> {
   const { disk, clock, from, to } = conversion
@@ -86,12 +89,12 @@ export async function convertState(conversion: Conversion): Promise<void> {
     const store = new LevelStateStore({ disk, name: to, clock, createIfMissing: true })
     await store.open()
     opened.unshift(store)
-    // The history is read twice, and to read and write a key counts as much.
+    // The history is read twice, and a key also counts twice because it is both read and written.
     const total = 2 * from.bytes
     let done = 0
     const progress = (bytes: number): void => conversion.progress?.(Math.min((done += bytes), total), total)
     await new Converter(from.database, new SortedRecords(sorted), store, conversion.start, progress).run()
-    // This reads and checks every row.
+    // Restoring reads and verifies every row.
     await KvStateMachine.restore(store)
   } finally {
     for (const part of opened) await part.close()
@@ -101,9 +104,10 @@ export async function convertState(conversion: Conversion): Promise<void> {
 }
 
 /**
- * A pack says of each change what it replaced. So what a change made of its key is found where the next change of the key is,
- * or in the present. Today's rows say it in the order of revisions. Hence the records are sorted on disk first. Then the
- * packs are read once more, for the order of changes within a revision, and to see that none is missing.
+ * A pack records what each change replaced, so the result of a change is found either with the key's next change or
+ * in its current value. The new rows store these results in revision order, so the records are first sorted on disk.
+ * The packs are then read again, to recover the order of changes within each revision and to check that none are
+ * missing.
  */
 class Converter {
   readonly #old: Database
@@ -128,7 +132,7 @@ class Converter {
     this.#rows = new RowWriter(store)
     if (encoded !== undefined) this.#meta = decodeMeta(encoded, FORMAT_WITH_PACKS)
     else if (start === undefined) throw damaged(META_KEY, 'it is missing')
-    // In that format, an empty store was at revision 0.
+    // In format 4, an empty store was at revision 0.
     else this.#meta = { ...EMPTY, applied: start, revision: 0 }
     this.#progress = progress
   }
@@ -172,7 +176,9 @@ class Converter {
     }
   }
 
-  /** Of changes up to the compaction, only the last one of each key comes here. Their order does not matter. */
+  /**
+   * Up to the compacted revision, only the last change to each key gets here, so the order of those does not matter.
+   */
   async #take(record: OldRecord, storeKey: Uint8Array, value: Uint8Array): Promise<void> {
     if (record.revision > this.#meta.compactedRevision)
       await this.#sorted.add(record.revision, storeKey, value)
@@ -204,7 +210,7 @@ class Converter {
   }
 }
 
-/** Writes rows of changes, and everything else, in batches. */
+/** Writes rows of changes, and all other records, in batches. */
 class RowWriter {
   readonly #store: StateStore
   #row: Change[] = []
@@ -219,7 +225,7 @@ class RowWriter {
 
   async add(change: Change): Promise<void> {
     const size = changeSize(change.key, change.value, change)
-    // Who reads a small value does not have to read a large one with it.
+    // Start a new row, so that reading a small value does not also read a large one.
     if (this.#rowBytes + size > KV_TUNING.rowBytes) await this.endRow()
     this.#row.push(change)
     this.#rowBytes += size
@@ -243,7 +249,7 @@ class RowWriter {
     if (this.#batchBytes >= BATCH_BYTES) await this.#flush()
   }
 
-  /** Writes the meta record. Without it, the database does not count as a state. */
+  /** Writes the meta record, without which the database is not a valid state. */
   async finish(meta: StateChange): Promise<void> {
     await this.#flush()
     await this.#store.write([meta])
@@ -260,12 +266,12 @@ class RowWriter {
 const SORTED_BATCH_BYTES = 1024 * 1024
 const PAGE_ROWS = 100
 
-/** The length of the revision with its prefix, which comes before the key. */
+/** The length of the prefix and revision that precede the key. */
 const HEAD_BYTES = 9
 
 /**
- * Brings records in the order of their revisions. They may take far more than fits in memory, so a database sorts them. Nothing
- * of it has to survive a crash.
+ * Sorts records by revision. They may be far too large for memory, so a database does the sorting. None of it needs
+ * to survive a crash.
  */
 class SortedRecords {
   readonly #database: Database
@@ -275,17 +281,17 @@ class SortedRecords {
   #page: [Uint8Array, Uint8Array][] = []
   /** The position of the next record in `#page`. */
   #next = 0
-  /** The records of one revision that were not taken yet, by their keys. */
+  /** The records of the current revision that have not been taken yet, by key. */
   #group = new Map<string, Uint8Array>()
   #revision = 0
 
-  /** @param database open and empty */
+  /** @param database an open, empty database */
   constructor(database: Database) {
     this.#database = database
     this.#batch = database.batch()
   }
 
-  /** Adds a record as it is stored under its store key. */
+  /** Adds a record in its stored form, along with its store key. */
   async add(revision: number, storeKey: Uint8Array, record: Uint8Array): Promise<void> {
     const key = Buffer.concat([numberedKey(Prefix.Row, revision), storeKey.subarray(1)])
     this.#batch.put(key, record)
@@ -300,15 +306,15 @@ class SortedRecords {
     await batch.write({ sync: false })
   }
 
-  /** Call it after the last `add`, and before the first `take`. */
+  /** Call this after the last `add` and before the first `take`. */
   async sort(): Promise<void> {
     await this.#flush()
     this.#iterator = this.#database.iterator({})
   }
 
   /**
-   * Takes the record that a key got at a revision, which may not be less than the last one. Undefined if there is none, or if
-   * records before it were left. Throws DamagedDataError.
+   * Takes the record that was written for a key at a revision, which must not be lower than in the previous call.
+   * Returns undefined if there is no such record, or if earlier records were never taken. Throws DamagedDataError.
    */
   async take(revision: number, key: Buffer): Promise<OldRecord | undefined> {
     if (revision !== this.#revision) {
@@ -321,7 +327,7 @@ class SortedRecords {
     return record && readOldRecord(Buffer.concat([Buffer.of(OldPrefix.Present), key]), record)
   }
 
-  /** Ends the taking. Returns true if no record was left. */
+  /** Finishes reading. Returns true if every record was taken. */
   async end(): Promise<boolean> {
     const nothingLeft = this.#group.size === 0 && (await this.#peek()) === undefined
     await this.#iterator?.close()
@@ -349,7 +355,10 @@ class SortedRecords {
   }
 }
 
-/** The rows of a kind, in order; of numbered ones, those after a number. */
+/**
+ * Yields the rows with a given prefix, in order. For numbered rows, `after` skips those up to and including that
+ * number.
+ */
 export async function* rowsOf(
   database: Database,
   prefix: number,
@@ -369,10 +378,11 @@ export async function* rowsOf(
 }
 
 /**
- * Rolls back a checkpoint that a crash interrupted, in a state of format 4. It wrote its packs of history first, then the keys,
- * and the rest in its last batch. So the first change of a key in the newer packs has what the key was.
+ * Rolls back a checkpoint that a crash interrupted, in a format 4 state. A checkpoint wrote its history packs first,
+ * then the keys, and everything else in its final batch. The first change to a key in the newer packs therefore holds
+ * the key's previous record.
  *
- * Writes one synced batch. If a crash interrupts this, too, it can be repeated.
+ * Writes one synced batch, and can safely be repeated after another crash.
  */
 export async function rollBackUnfinished(database: Database): Promise<void> {
   const meta = database.getSync(META_KEY)

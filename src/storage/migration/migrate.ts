@@ -20,32 +20,33 @@ import { positionOf } from '../log/merge-writes.ts'
 import { STATE, unusedStateName } from '../state/state-directories.ts'
 import { convertState, READING } from './conversion.ts'
 
-/** A migration needs free space of this many times the state. */
+/** The free space that a migration needs, as a multiple of the state's size. */
 const SPACE = 2
 
 export interface MigrationOptions extends IdentityExpected {
   readonly clock: Clock
-  /** Called often, with the bytes that are done and their approximate total. */
+  /** Called frequently with the number of bytes processed and the approximate total. */
   readonly progress?: (done: number, total: number) => void
 }
 
 /**
- * Brings the data directory of an earlier version into today's format. Has no effect on any other directory.
+ * Migrates an earlier version's data directory to the current format. Does nothing to any other directory.
  *
- * The log stays: its format is the same, and so is the meaning of its entries. Beside the old state, a new one is made and
- * checked. One batch of the log puts it in force. Then the identity gets the new format version. Only after that does the
- * node's start remove the old state. So after a crash at any moment, the next start goes on.
+ * The log is kept, because neither its format nor the meaning of its entries has changed. A new state is built and
+ * verified next to the old one, and a single log batch makes it current. Next, the identity gets the new format
+ * version, and only then does startup remove the old state. After a crash at any point, the next start can therefore
+ * resume.
  *
- * Throws WrongDirectoryError if the directory belongs to another node or cluster, or is in use, DamagedDataError, DiskError
- * and DiskFullError.
+ * Throws WrongDirectoryError if the directory belongs to another node or cluster, or is in use. Also throws
+ * DamagedDataError, DiskError and DiskFullError.
  */
 export async function migrateDirectory(disk: Disk, options: MigrationOptions): Promise<void> {
   if ((await directoryFormat(disk)) !== DIRECTORY_WITH_PACKS) return
-  // Says so before anything is changed if this is the directory of another node.
+  // Fail before changing anything if the directory belongs to another node.
   await readIdentity(disk, options, DIRECTORY_WITH_PACKS)
   const log = await disk.openDatabase(LOG, { ...LOG_OPTIONS, createIfMissing: false })
   try {
-    // From here on, LevelDB's lock keeps other processes out. One of them may just have done all this.
+    // From here on, LevelDB's lock keeps other processes out, but one of them may have just finished the migration.
     if ((await directoryFormat(disk)) !== DIRECTORY_WITH_PACKS) return
     const identity = await readIdentity(disk, options, DIRECTORY_WITH_PACKS)
     const state = readState(log, disk.path)
@@ -68,7 +69,7 @@ export async function migrateDirectory(disk: Disk, options: MigrationOptions): P
   }
 }
 
-/** False if the state in force is a new one already, or if the node has never had anything. */
+/** False if the current state is already in the new format, or if the node has never stored anything. */
 function needsConversion(old: Database, { lastIndex }: LogState): boolean {
   const meta = old.getSync(META_KEY)
   return meta === undefined ? lastIndex > 0 : formatOf(meta) === FORMAT_WITH_PACKS
@@ -81,7 +82,7 @@ async function replaceState(
   old: Database,
   options: MigrationOptions,
 ): Promise<void> {
-  // A migration that was interrupted may have left a part of the new state.
+  // An interrupted migration may have left a partial new state behind.
   for (const name of await disk.list())
     if (name.startsWith(STATE) && name !== state.stateDirectory) await disk.removeDatabase(name)
   const from = { database: old, bytes: await disk.databaseBytes(state.stateDirectory) }
@@ -103,13 +104,14 @@ async function replaceState(
 }
 
 /**
- * Cuts off the first entry of a log, and returns its position. In the earlier version, an empty store was at revision 0; today it
- * is at 1. So a new node that applied the whole log would count other revisions than the others. Without its first entry, the log
- * cannot be applied from the beginning, and the leader sends the new node its state instead.
+ * Trims the first entry from a log and returns its position. In the earlier version, an empty store was at revision
+ * 0; now it is at 1. A new node that applied the entire log would therefore number revisions differently from the
+ * others. Without the first entry, the log cannot be replayed from the start, so the leader sends the new node a
+ * snapshot instead.
  *
- * That entry changes nothing: it is the no-op of the first leader. So even a state without it may count as one that has it. If it
- * was never committed, because another leader began the log anew, then this node's log does not match, and the node is sent a
- * state, too.
+ * That entry is the first leader's no-op and changes nothing, so even a state that lacks it can be treated as
+ * including it. If it was never committed, because another leader overwrote it, this node's log will not match and it
+ * also receives a snapshot.
  */
 function cutFirst(batch: DatabaseBatch, log: Database, path: string): LogPosition {
   const record = log.getSync(indexKey(1))
@@ -120,7 +122,7 @@ function cutFirst(batch: DatabaseBatch, log: Database, path: string): LogPositio
   return positionOf(first)
 }
 
-/** Refuses a migration that would fill the disk, before it takes hours to do so. */
+/** Fails early if the migration would fill the disk, rather than hours later. */
 async function assertSpace(disk: Disk, stateBytes: number): Promise<void> {
   const needed = SPACE * stateBytes
   const { freeBytes } = await disk.space()

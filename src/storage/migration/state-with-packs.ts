@@ -6,24 +6,27 @@ import { ElementKind, SetHash } from '../../kv/set-hash.ts'
 import { Writer, type Reader } from '../../wire/protobuf.ts'
 
 /**
- * The keys of a state of format 4. The first byte says what a key is for: `k` and a key: its present, or the tombstone that a
- * deletion left; `v` and a revision: a pack of history that begins with it; `d` and the same: a line about that pack; `s` and
- * an id: a session; `m`: the meta record.
+ * The key prefixes of a format 4 state:
+ * - `k` + key: the key's current value, or the tombstone left by a deletion
+ * - `v` + revision: a history pack that starts at that revision
+ * - `d` + revision: a summary of that pack
+ * - `s` + id: a session
+ * - `m`: the meta record
  */
 export const OldPrefix = { Present: 0x6b, Session: 0x73, Pack: 0x76, PackLine: 0x64 } as const
 
-/** What a change made of a key, as that format stores it. */
+/** The result of a change to a key, as stored in format 4. */
 export interface OldRecord extends Change {
-  /** The checksum of the whole record, which was a part of the hashes. */
+  /** The checksum of the entire record, which format 4 included in its hashes. */
   readonly seal: number
 }
 
 /**
- * Reads a record that is stored under a key's store key. Throws DamagedDataError if it is not what was written there.
+ * Decodes the record stored for a key. Throws DamagedDataError if it is not what was written under that store key.
  *
  *     message KeyRecord {
  *       uint64 create_revision = 1; uint64 mod_revision = 2; uint64 version = 3;
- *       bytes value = 5;       // absent: the key was deleted
+ *       bytes value = 5;       // absent if the key was deleted
  *       fixed32 checksum = 15;
  *     }
  */
@@ -47,11 +50,11 @@ function keyOf(storeKey: Uint8Array): Buffer {
   return Buffer.from(storeKey.buffer, storeKey.byteOffset + 1, storeKey.length - 1)
 }
 
-/** A change as a pack has it: not what it made of the key, but what it replaced. */
+/** A change as stored in a pack, which records what it replaced rather than its result. */
 export interface PackedChange {
   readonly revision: number
   readonly key: Buffer
-  /** The store key and the record that the change replaced; undefined if there was nothing, not even a tombstone. */
+  /** The store key and record that the change replaced, or undefined if there was nothing, not even a tombstone. */
   readonly replaced: readonly [Uint8Array, Uint8Array] | undefined
 }
 
@@ -100,7 +103,7 @@ function readChange(storeKey: Uint8Array, reader: Reader): PackedChange {
   return { revision, key: key.subarray(1), replaced }
 }
 
-/** Reads a session, and adds it to its hash as that format computed it. Throws DamagedDataError. */
+/** Decodes a session and adds it to the hash the way format 4 did. Throws DamagedDataError. */
 function readOldSession(storeKey: Uint8Array, record: Uint8Array, hash: SetHash): Session {
   const session = readRecord(storeKey, record, (reader) => {
     let [ttlMs, lastActiveMs, firstUnacked] = [0, 0, 0]
@@ -149,7 +152,7 @@ function readAnswer(reader: Reader, session: number, hash: SetHash): Answer {
   return { ...numbers, current: { key: found.key, value, createRevision, modRevision, version, lease } }
 }
 
-/** The checksum of a key and its value, by which replicas compare their states today: see `writeChange`. */
+/** The checksum of a key and its value that replicas now use to compare their states; see `writeChange`. */
 export function pairChecksum(key: Uint8Array, value: Uint8Array): number {
   const heads = [new Writer(8), new Writer(8)] as const
   heads[0].head(5, key.length)
@@ -157,34 +160,34 @@ export function pairChecksum(key: Uint8Array, value: Uint8Array): number {
   return crc32(value, crc32(heads[1].finish(), crc32(key, crc32(heads[0].finish()))))
 }
 
-/** Computes the hashes of a state of that format from its rows, to compare them with its meta record. */
+/** Computes the hashes of a format 4 state from its rows, for comparison with its meta record. */
 export class OldStateHasher {
   readonly #present = new SetHash()
   readonly #sessions = new SetHash()
   keys = 0
   sessions = 0
 
-  /** Counts the present of a key. A tombstone counts for nothing. */
+  /** Adds a key's current value. Tombstones are ignored. */
   addRecord({ value, seal, revision, version, createRevision }: OldRecord): void {
     if (value === undefined) return
     this.keys++
     this.#present.add(ElementKind.Key, seal, revision, version, createRevision, 0)
   }
 
-  /** Reads a session, and counts it. Throws DamagedDataError. */
+  /** Decodes a session and adds it. Throws DamagedDataError. */
   addSession(storeKey: Uint8Array, record: Uint8Array): Session {
     this.sessions++
     return readOldSession(storeKey, record, this.#sessions)
   }
 
-  /** Counts a row of any kind. Throws DamagedDataError if it is not what was written under its key. */
+  /** Adds a row of any kind. Throws DamagedDataError if it is not what was written under its key. */
   add(storeKey: Uint8Array, record: Uint8Array): void {
     if (storeKey[0] === OldPrefix.Present) this.addRecord(readOldRecord(storeKey, record))
     else if (storeKey[0] === OldPrefix.Session) this.addSession(storeKey, record)
     else checkSeal(storeKey, record)
   }
 
-  /** True if the rows counted so far are the keys and sessions of this state. */
+  /** True if the rows added so far are exactly this state's keys and sessions. */
   matches({ keysHash, sessionsHash }: Meta): boolean {
     return this.#present.value === keysHash && this.#sessions.value === sessionsHash
   }

@@ -11,28 +11,28 @@ import { examine } from './examination.ts'
 import { unusedStateName } from '../state/state-directories.ts'
 import type { WholeLog } from './rebuild.ts'
 
-/** The size of the pages in which the log is read and applied, in bytes. */
+/** The log is read and applied in pages of this many bytes. */
 const PAGE_BYTES = 1024 * 1024
 
-/** The most changes in memory before a checkpoint is written, in bytes. */
+/** A checkpoint is written once the changes in memory exceed this many bytes. */
 export const MAX_UNWRITTEN_BYTES = 32 * 1024 * 1024
 
-/** A copy of a data directory's contents, in the form in which a running node sends one. */
+/** A copy of a data directory's contents, in the same form as a backup from a running node. */
 export interface DirectoryCopy {
   readonly head: BackupHead
   readonly chunks: AsyncIterable<Uint8Array>
 }
 
 /**
- * Copies the contents of a data directory whose node is not running: its state, with the whole log applied. This
- * includes the newest entries, although the directory alone cannot tell whether they were committed. The directory
- * itself stays as it is. Until the end, the copy takes as much space there as the state.
+ * Copies the contents of a stopped node's data directory: its state, with the entire log applied. This includes the
+ * latest entries, even though the directory alone does not show whether they were committed. The directory's own data
+ * is not modified, but the copy temporarily takes up as much space in it as the state.
  *
- * Throws DamagedDataError if the directory is damaged, WrongDirectoryError if it is not a data directory or in use,
- * DiskError and DiskFullError, and the errors of `use`.
+ * Throws DamagedDataError if the directory is damaged, and WrongDirectoryError if it is not a data directory or is in
+ * use. Also throws DiskError and DiskFullError, and rethrows errors from `use`.
  *
- * @param version the version of the program, for the head
- * @param use reads the copy, which is removed afterwards
+ * @param version the Balsa version to record in the head
+ * @param use reads the copy, which is removed afterward
  */
 export async function copyDirectory<T>(
   disk: NodeDisk,
@@ -66,7 +66,7 @@ export async function copyDirectory<T>(
 /** A disk that can copy a closed database. */
 export type CopyingDisk = Disk & Pick<NodeDisk, 'copyDatabase'>
 
-/** Copies the state in force, opens the copy, and applies the whole log to it. */
+/** Copies the current state, opens the copy, and applies the entire log to it. */
 export async function copyState(
   disk: CopyingDisk,
   clock: Clock,
@@ -105,8 +105,8 @@ async function readCopy<T>(
 }
 
 /**
- * The archive and standby settings at the end of a directory's log. Writes nothing: the entries after the last checkpoint
- * are applied in memory.
+ * Returns the archive and standby settings as of the end of a directory's log. Writes nothing: the entries after the
+ * last checkpoint are applied in memory.
  */
 export async function latestMirroring(disk: Disk, clock: Clock, log: WholeLog): Promise<Mirroring> {
   const store = new LevelStateStore({
@@ -138,7 +138,7 @@ async function applyLog(
   return machine
 }
 
-/** Writes everything that a state machine without a node has applied. */
+/** Writes a checkpoint of everything that a standalone state machine has applied. */
 export async function checkpoint(store: StateStore, machine: KvStateMachine): Promise<void> {
   const changes = machine.freeze()
   if (changes === undefined) return

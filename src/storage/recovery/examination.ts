@@ -16,33 +16,39 @@ import { readVerdict } from '../verdict-file.ts'
 import { StartsFile } from '../starts-file.ts'
 
 /**
- * The damaged part of a data directory. `promises`: the identity, the log, its mark, or the file of peers, so the node
- * may have forgotten votes and acknowledgements. `state`: only the state, which can be rebuilt from the log.
+ * Which part of a data directory is damaged. `promises`: the identity, the log, its mark or the peers file, so the
+ * node may have forgotten votes and acknowledgments. `state`: only the state, which can be rebuilt from the log.
  */
 export type DamagedPart = 'promises' | 'state'
 
-/** The findings about a data directory. Close it when it is no longer needed. */
+/** The result of examining a data directory. Close it when it is no longer needed. */
 export interface Examination {
-  /** Undefined if it is missing or broken. */
+  /** Undefined if it is missing or corrupt. */
   readonly identity: Identity | undefined
   /** Undefined if nothing is damaged. */
   readonly damage: { readonly part: DamagedPart; readonly error: DamagedDataError } | undefined
-  /** Nodes that may hold writes which this directory lacks: it is an older copy, and the cluster went on with it. */
+  /**
+   * Nodes that may have writes this directory lacks, because it is an older copy and the cluster continued with it.
+   */
   readonly leftBehind: readonly NodeId[]
-  /** Why no node may run on an intact directory: it is an older copy, or the cluster has gone on with one. */
+  /**
+   * Why no node may run on this directory even though it is intact: it is an older copy, or the cluster has continued
+   * with one.
+   */
   readonly verdict: OlderCopyError | undefined
-  /** The open log; undefined if it is damaged. */
+  /** The open log, or undefined if it is damaged. */
   readonly log: { readonly store: LogStore; readonly recovered: RecoveredLog } | undefined
   close(): Promise<void>
 }
 
 /**
- * Checks the whole data directory of a node that is not running: everything that a node checks before it serves, and
- * every record of the state. Does not change the data, but LevelDB may tidy up its own files if they are intact.
+ * Verifies a stopped node's entire data directory: everything that a node checks before serving, plus every state
+ * record. Does not modify the data, although LevelDB may reorganize its own files if they are intact.
  *
- * Throws WrongDirectoryError if it is not a node's data directory, is in use, or has another format version, and DiskError.
+ * Throws WrongDirectoryError if the directory is not a node's data directory, is in use, or has a different format
+ * version. Also throws DiskError.
  *
- * @param options.former true to accept a directory that is being made into a new cluster
+ * @param options.former true to accept a directory that is being turned into a new cluster
  */
 export async function examine(disk: Disk, clock: Clock, options = { former: false }): Promise<Examination> {
   const names = await disk.list()
@@ -91,7 +97,7 @@ async function examineState(
   const store = new LevelStateStore({ disk, name, clock, createIfMissing: false })
   try {
     await store.open()
-    // This reads and checks every record.
+    // Restoring reads and verifies every record.
     const { applied } = await KvStateMachine.restore(store)
     return { applied, error: undefined }
   } catch (error) {

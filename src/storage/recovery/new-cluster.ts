@@ -25,18 +25,18 @@ export interface Randomness {
 }
 
 /**
- * Makes a new cluster of one surviving data directory, for the case that a majority of the old cluster is lost for ever.
- * Its node is the only member. The new cluster has everything that the directory holds, whether it was committed or not,
- * but no sessions.
+ * Turns a surviving data directory into a new cluster, for when a majority of the old cluster is permanently lost.
+ * The directory's node is the only member. The new cluster has everything in the directory, committed or not, except
+ * for sessions.
  *
- * The whole log goes into the state, and an empty log begins after it. Entries with the old members would be dangerous:
- * new nodes get the log from its beginning, and until they had all of it, two of them could take themselves for a majority
- * of the old members.
+ * The entire log is applied to the state, and an empty log starts after it. Keeping entries that list the old members
+ * would be dangerous: new nodes receive the log from the start, and until they had all of it, two of them could
+ * mistake themselves for a majority of the old members.
  *
- * A crash leaves the directory as it was, or as one on which no node starts until this has been done again.
+ * A crash either leaves the directory unchanged, or prevents any node from starting on it until this is run again.
  *
- * Returns the revision at which the new cluster begins, and its archive. Throws WrongDirectoryError if the directory holds nothing, DiskError and
- * DiskFullError.
+ * Returns the revision at which the new cluster starts, and its archive settings. Throws WrongDirectoryError if the
+ * directory has no data. Also throws DiskError and DiskFullError.
  */
 export async function makeNewCluster(
   disk: CopyingDisk,
@@ -56,7 +56,8 @@ export async function makeNewCluster(
     await store.close()
     const { clusterId, clusterName } = identity
     const nowMs = timeOfDay(clock)
-    // The old folder may have revisions that this node never got, so the two histories must stay apart.
+    // The old archive directory may have revisions that this node never received, so the two histories must be kept
+    // separate.
     const archiveFolder = newArchiveFolder(clusterName, nowMs, randomBytes(4))
     beginning = await inheritState(disk, name, clock, {
       clusterId,
@@ -64,7 +65,7 @@ export async function makeNewCluster(
       archiveFolder,
     })
   } catch (error) {
-    // If this fails, too, the next start removes it.
+    // If this fails too, the next start removes the state.
     await disk.removeDatabase(name).catch(() => {})
     throw error
   }

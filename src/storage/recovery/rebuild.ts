@@ -13,13 +13,13 @@ import { clearVerdict } from '../verdict-file.ts'
 import { unusedStateName } from '../state/state-directories.ts'
 import { examine } from './examination.ts'
 
-/** An intact log, open, and its contents. */
+/** An open, intact log and its contents. */
 export interface WholeLog {
   readonly store: LogStore
   readonly recovered: RecoveredLog
 }
 
-/** A copy of another node's state, as it arrives. */
+/** A copy of another node's state, as it streams in. */
 export interface ForeignState {
   /** `SnapshotMeta.encoded`. */
   readonly meta: Uint8Array
@@ -27,8 +27,8 @@ export interface ForeignState {
 }
 
 /**
- * Replaces a damaged state with an empty one. The node then rebuilds it from its log, which must begin with entry 1.
- * The log, with its term and vote, stays as it is. Returns the new name of the damaged state.
+ * Replaces a damaged state with an empty one. The node then rebuilds it from its log, which must start at entry 1.
+ * The log, term and vote are unchanged. Returns the name under which the damaged state is kept.
  */
 export async function rebuildFromLog(
   disk: NodeDisk,
@@ -36,7 +36,7 @@ export async function rebuildFromLog(
   { recovered }: WholeLog,
 ): Promise<string | undefined> {
   const name = recovered.stateDirectory
-  // After a crash between these two steps there is no state, and recovery has to start again.
+  // A crash between these two steps leaves no state, and recovery has to be run again.
   const aside = await disk.setAside(name)
   const store = new LevelStateStore({ disk, name, clock, createIfMissing: true })
   await store.open()
@@ -46,13 +46,13 @@ export async function rebuildFromLog(
 }
 
 /**
- * Replaces a damaged state with that of another node. Like a snapshot from a leader, it comes into force with one batch
- * of the log (§5). The log then begins after this state, and keeps its later entries. Every committed entry that this
- * node acknowledged up to that point is in the new state. The vote stays, and the term never decreases.
+ * Replaces a damaged state with another node's. Like a snapshot from a leader, it takes effect in a single log batch
+ * (§5). The log then starts after this state and keeps its later entries. The new state includes every committed
+ * entry that this node acknowledged up to that point. The vote is kept, and the term never decreases.
  *
- * Returns the new name of the damaged state. Throws SnapshotError if the received state is not complete,
- * UnavailableError if it is older than the beginning of the log, and the errors of the chunks. In these cases, nothing
- * has changed.
+ * Returns the name under which the damaged state is kept. Throws SnapshotError if the received state is incomplete,
+ * and UnavailableError if it is older than the start of the log. Rethrows errors from `state.chunks`. In all these
+ * cases, nothing has changed.
  */
 export async function rebuildFromPeer(
   disk: NodeDisk,
@@ -72,7 +72,7 @@ export async function rebuildFromPeer(
   }
   const { position } = builder.meta
   if (position.index === recovered.boundary.index) {
-    // The log already begins after this state, so only the directory changes.
+    // The log already starts after this state, so only the directory changes.
     const aside = await disk.setAside(recovered.stateDirectory)
     await disk.renameDatabase(name, recovered.stateDirectory)
     return aside
@@ -97,7 +97,7 @@ function assertNotBehind(position: LogPosition, { boundary }: RecoveredLog, path
   }
 }
 
-/** True if the log holds the last entry of the state. Then its later entries stay (Figure 5.3). */
+/** True if the log contains the state's last entry, in which case its later entries are kept (Figure 5.3). */
 async function holds(store: LogStore, { last }: RecoveredLog, position: LogPosition): Promise<boolean> {
   if (position.index > last.index) return false
   const { entries } = await store.read(position.index, position.index, 1)
@@ -110,13 +110,13 @@ function termAtLeast(hardState: HardState, term: number): HardState | undefined 
 }
 
 /**
- * Gives a node that its cluster has left behind the cluster's present state. The node keeps its votes and its term.
- * What it acknowledged no longer counts: the cluster went on with another node's older copy, which lacks it,
- * too. Until the last step, the directory stays one on which no node starts.
+ * Gives a node that was left behind the cluster's current state. The node keeps its vote and term. Its
+ * acknowledgments no longer count, because the cluster continued with another node's older copy, which lacks those
+ * writes too. No node will start on the directory until the last step is done.
  *
  * Returns the names under which the node's old log and state are kept.
  *
- * @param rebuild replaces the node's state with the cluster's; returns the new name of the old one
+ * @param rebuild replaces the node's state with the cluster's, and returns the name under which the old one is kept
  */
 export async function rejoin(
   disk: NodeDisk,

@@ -8,13 +8,13 @@ import { IDENTITY_FILE } from '../identity.ts'
 import { syncDirectory } from '../sync.ts'
 import { countsAsData, SET_ASIDE } from '../private-directory.ts'
 
-/** The ways in which renaming fails for a mount point, or in a parent directory that is not ours. */
+/** The error codes from renaming a mount point, or a directory whose parent we cannot write to. */
 const CANNOT_RENAME = Object.freeze(['EBUSY', 'EXDEV', 'EACCES', 'EPERM', 'EROFS'])
 
 /**
- * Moves a stopped node's data out of the way, and leaves an empty directory with the same owner and mode. If the path is a
- * link, as under systemd, this applies to its target. Returns the new place of the data: beside the directory, or inside it if
- * it cannot be renamed. Throws WrongDirectoryError if it is not a node's.
+ * Moves a stopped node's data aside, leaving an empty directory with the same owner and mode. If the path is a
+ * symlink, as under systemd, this applies to its target. Returns the data's new location: next to the directory, or
+ * inside it if it cannot be renamed. Throws WrongDirectoryError if it is not a node's data directory.
  */
 export async function setDirectoryAside(path: string): Promise<string> {
   const directory = await realpath(path)
@@ -36,8 +36,8 @@ export async function setDirectoryAside(path: string): Promise<string> {
 }
 
 /**
- * This is not atomic. A node refuses to start with an identity but no log, or a used log but no identity. So one of the two
- * goes first and the other last, and an interrupted move can only be repeated.
+ * This is not atomic. A node refuses to start with an identity but no log, or with a used log but no identity, so one
+ * of them is moved first and the other last. After an interruption, the only way forward is to repeat the move.
  */
 async function moveInside(directory: string): Promise<string> {
   const names = (await readdir(directory)).filter(countsAsData)

@@ -25,20 +25,23 @@ import { decodeMeta, META_KEY, Prefix } from '../../kv/layout.ts'
 import { StateHasher } from '../../kv/state-hash.ts'
 import { damaged } from '../disk-failure.ts'
 
-/** The approximate size of a synced batch of rows. The next batch is gathered while one is being written. */
+/**
+ * The approximate size of a synced batch of rows. The next batch is collected while the previous one is being
+ * written.
+ */
 const BATCH_BYTES = 4 * 1024 * 1024
 
-/** The place where a state is built. */
+/** Where a state is built. */
 export interface Destination {
-  /** Open and empty. */
+  /** Must be open and empty. */
   readonly store: Pick<StateStore, 'write' | 'close'>
-  /** Makes everything written durable. Called after the store is closed. */
+  /** Makes all writes durable. Called after the store is closed. */
   sync(): Promise<void>
   /** Removes the closed store. */
   remove(): Promise<void>
 }
 
-/** A destination that stores nothing, for checking only. */
+/** A destination that discards everything, for verification only. */
 export function nowhere(): Destination {
   return {
     store: { write: async () => {}, close: async () => {} },
@@ -49,7 +52,7 @@ export function nowhere(): Destination {
 
 export interface SnapshotBuilderOptions {
   readonly disk: Disk
-  /** The name of the new state database on that disk. An existing one with this name is removed. */
+  /** The name of the new state database. Any existing database with this name is removed. */
   readonly name: string
   readonly clock: Clock
   /** `SnapshotMeta.encoded`. */
@@ -57,8 +60,8 @@ export interface SnapshotBuilderOptions {
 }
 
 /**
- * Begins to build a state store from a snapshot, beside the one that is in use. Throws SnapshotError if the meta is
- * invalid, DiskError and DiskFullError.
+ * Starts building a state store from a snapshot, alongside the one in use. Throws SnapshotError if the metadata is
+ * invalid. Also throws DiskError and DiskFullError.
  */
 export async function createSnapshotBuilder(options: SnapshotBuilderOptions): Promise<SnapshotBuilder> {
   const { disk, name, clock } = options
@@ -80,16 +83,16 @@ export class StateBuilder implements SnapshotBuilder {
   readonly #rows: RowChecker
   #end: SnapshotCursor
   #complete = false
-  /** Set when the building has failed for good. */
+  /** Set once the build has failed permanently. */
   #failure: SnapshotError | undefined
   #batch: StateChange[] = []
   #batchBytes = 0
-  /** The previous batch, which is being written. */
+  /** The write of the previous batch, which may still be in progress. */
   #flushing: Promise<void> = Promise.resolve()
   /** The row whose value continues in the next chunk. */
   #cut: CutRow | undefined
 
-  /** @param rows checks the rows and says what to store. Default: the rows as they are. */
+  /** @param rows verifies the rows and decides what to store. Default: stores them unchanged. */
   constructor(meta: SnapshotMeta, destination: Destination, rows: RowChecker = new SameRows(meta)) {
     this.meta = meta
     this.#destination = destination
@@ -105,12 +108,12 @@ export class StateBuilder implements SnapshotBuilder {
     return this.#complete
   }
 
-  /** The number of keys taken. */
+  /** The number of keys added so far. */
   get keys(): number {
     return this.#rows.keys
   }
 
-  /** The number of sessions taken. */
+  /** The number of sessions added so far. */
   get sessions(): number {
     return this.#rows.sessions
   }
@@ -158,7 +161,7 @@ export class StateBuilder implements SnapshotBuilder {
       throw error
     }
     await this.#flushing
-    // Written last: without the meta record, the database does not count as a state.
+    // The meta record is written last, because the database is not a valid state without it.
     await this.#destination.store.write(last)
     await this.#destination.store.close()
     await this.#destination.sync()
@@ -170,7 +173,7 @@ export class StateBuilder implements SnapshotBuilder {
     await this.#destination.remove()
   }
 
-  /** Decodes a chunk. Throws SnapshotError if it is damaged or not the next one. */
+  /** Decodes and verifies a chunk. Throws SnapshotError if it is damaged or out of order. */
   #checked(bytes: Uint8Array): DecodedChunk {
     const number = this.#end.chunks + 1
     const damaged = (cause?: unknown): SnapshotError =>
@@ -212,7 +215,7 @@ export class StateBuilder implements SnapshotBuilder {
     }
   }
 
-  /** Begins to write the gathered rows. Rejects if the previous batch could not be written. */
+  /** Starts writing the collected rows. Rejects if the previous batch could not be written. */
   async #flush(): Promise<void> {
     await this.#flushing
     if (this.#batch.length === 0) return
@@ -220,7 +223,7 @@ export class StateBuilder implements SnapshotBuilder {
     this.#batch = []
     this.#batchBytes = 0
     this.#flushing = this.#destination.store.write(batch)
-    // The next `#flush` or `finish` reports a failure.
+    // A failure is reported by the next `#flush` or `finish`.
     this.#flushing.catch(() => {})
   }
 
@@ -230,7 +233,7 @@ export class StateBuilder implements SnapshotBuilder {
 
   #failed(chunk: DecodedChunk, error: unknown): SnapshotError {
     if (error instanceof SnapshotError) return error
-    // The chunk's checksum is right, so the row was not damaged on its way.
+    // The chunk's checksum is valid, so the row was not damaged in transit.
     const message = `Snapshot chunk ${chunk.number} has a row that was already damaged on the sender`
     if (error instanceof DamagedDataError || error instanceof WireError)
       return new SnapshotError(message, { cause: error })
@@ -238,11 +241,14 @@ export class StateBuilder implements SnapshotBuilder {
   }
 }
 
-/** A row whose value is spread over several chunks. */
+/** A row whose value spans several chunks. */
 class CutRow {
   readonly #key: Uint8Array
   readonly #present: number
-  /** The length of the whole value, as the sender says. Memory is only allocated for what has arrived. */
+  /**
+   * The length of the entire value, according to the sender. Memory is only allocated for the bytes that have
+   * arrived.
+   */
   readonly #length: number
   readonly #pieces: Uint8Array[] = []
   filled = 0
@@ -262,7 +268,7 @@ class CutRow {
     return { key: this.#key, value: Buffer.concat(this.#pieces), present: this.#present }
   }
 
-  /** Adds the next piece. Returns false if its length is wrong. */
+  /** Adds the next fragment. Returns false if its length is wrong. */
   add({ value, missing }: Piece): boolean {
     if (this.filled + value.length + missing !== this.#length) return false
     this.#take(value)
@@ -270,7 +276,7 @@ class CutRow {
   }
 
   #take(value: Uint8Array): void {
-    // Copied, because a view would keep the whole chunk in memory.
+    // Copy the bytes, because a view would keep the entire chunk in memory.
     this.#pieces.push(new Uint8Array(value))
     this.filled += value.length
   }
@@ -284,26 +290,26 @@ function metaOf(encoded: Uint8Array): SnapshotMeta {
   }
 }
 
-/** Checks the rows of a snapshot, and says what is to be stored. */
+/** Verifies the rows of a snapshot and decides what to store. */
 export interface RowChecker {
-  /** The number of keys taken. */
+  /** The number of keys added so far. */
   readonly keys: number
-  /** The number of sessions taken. */
+  /** The number of sessions added so far. */
   readonly sessions: number
-  /** Returns what to store for a row. Throws DamagedDataError or WireError if the row is not what was written. */
+  /** Returns what to store for a row. Throws DamagedDataError or WireError if the row is corrupt. */
   add(row: SnapshotRow): readonly StateChange[]
   /**
-   * Returns what is left to store after the last row, with the meta record. Throws SnapshotError if the rows
-   * together are not the state that was announced.
+   * Returns what remains to be stored after the last row, including the meta record. Throws SnapshotError if the rows
+   * do not add up to the state that the metadata describes.
    */
   finish(): readonly StateChange[]
 }
 
-/** Stores the rows as they are. */
+/** Verifies the rows and stores them unchanged. */
 class SameRows implements RowChecker {
   readonly #meta: SnapshotMeta
   readonly #hasher = new StateHasher()
-  /** The number of rows of changes and of events that are still to come. The hash does not cover what is past. */
+  /** The number of change and event rows still expected. They are counted because the hash does not cover history. */
   #rowsLeft: number
 
   constructor(meta: SnapshotMeta) {
@@ -342,11 +348,11 @@ class SameRows implements RowChecker {
 }
 
 /**
- * Reads a whole snapshot and checks it as its receiver would: every row, and the hash of the state, which shows missing
- * and extra ones. Throws DamagedDataError and DiskError.
+ * Reads an entire snapshot and verifies it as a receiver would: every row, and the state hash, which reveals missing
+ * or extra rows. Throws DamagedDataError and DiskError.
  *
- * @param path the data directory, for messages
- * @param pace called with the number of bytes that were read; resolves when more may be read
+ * @param path the data directory, for error messages
+ * @param pace called with the number of bytes just read; resolves when more may be read
  */
 export async function verifySnapshot(
   snapshot: StateSnapshot,

@@ -4,46 +4,46 @@ import type { SnapshotChunk, SnapshotCursor, SnapshotMeta } from './snapshot.ts'
 import { decodeMeta } from '../../kv/layout.ts'
 import { combinedHash } from '../../kv/state-hash.ts'
 
-/** The approximate size of a chunk in bytes. Longer values are split, so no chunk is larger than about twice this. */
+/** The approximate chunk size in bytes. Longer values are split, so no chunk exceeds about twice this size. */
 const CHUNK_BYTES = 256 * 1024
 
-/** The most rows in a chunk. Sender and receiver check them in one turn of the event loop. */
+/** The maximum number of rows in a chunk. The sender and receiver each verify them in a single event loop turn. */
 const CHUNK_ROWS = 500
 
 const CHECKSUM_SIZE = 5
 
-/** The cursor before a snapshot's first chunk. The checksum of the meta seeds the chain of the chunks' checksums. */
+/** The cursor before a snapshot's first chunk. The metadata's checksum seeds the chain of chunk checksums. */
 export function startOf(meta: { readonly encoded: Uint8Array }): SnapshotCursor {
   const lastKey = new Uint8Array(0)
   return { chunks: 0, rows: 0, bytes: 0, lastKey, cutAt: 0, checksum: crc32(meta.encoded) }
 }
 
-/** A row of the state store, as a snapshot has it. */
+/** A state store row as it appears in a snapshot. */
 export interface SnapshotRow {
   readonly key: Uint8Array
   readonly value: Uint8Array
   /**
-   * Which of its changes are the present ones of their keys, one bit for each; 0 if it is no row of changes. So a receiver
-   * can check the hash of the state without an index of all keys. Wrong marks make a wrong hash.
+   * A bitmask of the row's changes that are live (their key's current value); 0 for other kinds of rows. It lets a
+   * receiver verify the state hash without an index of all keys. An incorrect mask produces the wrong hash.
    */
   readonly present: number
 }
 
 /**
- * Gathers rows into a chunk:
+ * Collects rows into a chunk:
  *
  *     message SnapshotChunk {
- *       uint64 number = 1;         // starts at 1
- *       repeated Piece pieces = 2; // in the order of their keys
- *       uint64 rows = 3;           // rows of the snapshot up to the end of this chunk
+ *       uint64 number = 1;               // starts at 1
+ *       repeated Fragment fragments = 2; // in key order
+ *       uint64 rows = 3;                 // rows in the snapshot up to the end of this chunk
  *       bool last = 4;
- *       fixed32 checksum = 15;     // CRC32 of all of the above, seeded with the previous chunk's
+ *       fixed32 checksum = 15;           // CRC32 of all of the above, seeded with the previous chunk's
  *     }
- *     message Piece {
- *       bytes key = 1;             // absent if this continues the value of the previous piece
+ *     message Fragment {
+ *       bytes key = 1;                   // absent if this continues the previous fragment's value
  *       bytes value = 2;
- *       uint64 missing = 3;        // bytes of the value that are still to come
- *       uint32 present = 4;        // see `SnapshotRow`; absent if this continues the value of the previous piece
+ *       uint64 missing = 3;              // bytes of the value that are still to come
+ *       uint32 live_mask = 4;            // see `SnapshotRow`; absent if `key` is
  *     }
  */
 export class ChunkWriter {
@@ -63,14 +63,14 @@ export class ChunkWriter {
     this.#writer.uint(1, start.chunks + 1)
   }
 
-  /** True if the chunk takes no more rows. */
+  /** True if the chunk has no room for more rows. */
   get full(): boolean {
     return this.#writer.length >= CHUNK_BYTES || this.#pieces >= CHUNK_ROWS
   }
 
   /**
-   * Adds a row, its value starting at byte `from`, as far as it fits. Returns the offset in the value up to which it
-   * was added; this is the value's length if all of it fits.
+   * Adds as much of a row as fits, starting at offset `from` in its value. Returns the offset reached, which is the
+   * value's length if all of it fit.
    */
   add({ key, value, present }: SnapshotRow, from: number): number {
     const end = Math.min(value.length, from + CHUNK_BYTES)
@@ -91,7 +91,6 @@ export class ChunkWriter {
     return end
   }
 
-  /** Finishes the chunk. */
   finish(last: boolean): SnapshotChunk {
     const writer = this.#writer
     writer.uint(3, this.#rows)
@@ -103,7 +102,7 @@ export class ChunkWriter {
       chunks: this.#start.chunks + 1,
       rows: this.#rows,
       bytes: this.#start.bytes + bytes.length,
-      // Copied, because a view would keep a whole page of rows in memory.
+      // Copy the key, because a view would keep an entire page of rows in memory.
       lastKey: Uint8Array.from(this.#lastKey),
       valueOffset: this.#cutAt,
       checksum,
@@ -112,9 +111,9 @@ export class ChunkWriter {
   }
 }
 
-/** A row, or part of one, in a chunk. Its bytes are views of the chunk. */
+/** A row, or part of one, within a chunk. Its byte arrays are views into the chunk. */
 export interface Piece {
-  /** Undefined if this continues the value of the previous piece. */
+  /** Undefined if this continues the previous fragment's value. */
   readonly key: Uint8Array | undefined
   readonly value: Uint8Array
   /** Bytes of the value that are still to come. */
@@ -123,7 +122,6 @@ export interface Piece {
   readonly present: number
 }
 
-/** A decoded chunk. */
 export interface DecodedChunk {
   readonly number: number
   readonly pieces: readonly Piece[]
@@ -132,12 +130,12 @@ export interface DecodedChunk {
   readonly checksum: number
 }
 
-/** Computes the checksum that a chunk must have, from its bytes and the previous chunk's checksum. */
+/** Computes a chunk's expected checksum from its bytes and the previous chunk's checksum. */
 export function chunkChecksum(bytes: Uint8Array, previousChecksum: number): number {
   return crc32(bytes.subarray(0, Math.max(0, bytes.length - CHECKSUM_SIZE)), previousChecksum)
 }
 
-/** Decodes a chunk without checking its checksum. Throws WireError if it is malformed. */
+/** Decodes a chunk without verifying its checksum. Throws WireError if it is malformed. */
 export function decodeChunk(bytes: Uint8Array): DecodedChunk {
   const reader = new Reader(bytes)
   const pieces: Piece[] = []
@@ -171,10 +169,10 @@ function decodePiece(reader: Reader): Piece {
 }
 
 /**
- * Decodes a snapshot's description of itself, which is the sealed meta record of its state store. Throws
- * DamagedDataError if it was changed, WrongDirectoryError if it is of another format version.
+ * Decodes a snapshot's metadata, which is the sealed meta record of its state store. Throws DamagedDataError if it is
+ * corrupt, and WrongDirectoryError if it has a different format version.
  *
- * @param format the version that it must be of. Default: that of this version of Balsa.
+ * @param format the required format version. Default: the current one.
  */
 export function decodeSnapshotMeta(encoded: Uint8Array, format?: number): SnapshotMeta {
   const meta = decodeMeta(encoded, format)

@@ -6,19 +6,19 @@ import type { SnapshotChunk, SnapshotCursor, SnapshotMeta, StateSnapshot } from 
 
 const PAGE_ROWS = 1000
 
-/** The open snapshots of a store. LevelDB drops nothing that was deleted after the oldest of them. */
+/** Tracks a store's open snapshots. LevelDB cannot drop anything that was deleted after the oldest one was taken. */
 export class OpenSnapshots {
   count = 0
-  /** True if they keep much space from being freed. */
+  /** True if they are preventing a lot of space from being reclaimed. */
   holdUpSpace = false
 }
 
 /**
- * Makes a state snapshot from a snapshot of a store's database, and closes the latter with it. Undefined if no
- * checkpoint was written yet. Throws DamagedDataError if the store's meta record is broken.
+ * Wraps a database snapshot as a state snapshot, which takes over closing it. Returns undefined if no checkpoint has
+ * been written yet. Throws DamagedDataError if the store's meta record is corrupt.
  *
- * @param present the changes that are the present ones of their keys in it
- * @param open those of the same store
+ * @param liveRows which changes in the snapshot are the current values of their keys
+ * @param open the store's open snapshots
  */
 export async function openSnapshot(
   rows: DatabaseSnapshot,
@@ -89,10 +89,10 @@ async function* chunksOf(
     const page = await iterator.nextv(PAGE_ROWS)
     if (page.length === 0) break
     for (const [key, value] of page) {
-      // The builder writes this record itself, after all others.
+      // The builder writes this record itself, after all the others.
       if (META_KEY.every((byte, i) => byte === key[i]) && key.length === META_KEY.length) continue
       const isRow = key[0] === Prefix.Row
-      // Rows of the next checkpoint can be there already.
+      // Rows from the next checkpoint may already have been written.
       if (isRow && keyNumber(key) > lastRow) continue
       checkSeal(key, value)
       const present = isRow ? marks.of(keyNumber(key)) : 0

@@ -2,11 +2,11 @@ import type { PlacedConfiguration } from '../../raft/configuration.ts'
 import type { LogPosition } from '../../raft/types.ts'
 import type { Mirroring } from '../../wire/mirroring.ts'
 
-/** The description of a snapshot, which its receiver gets before the first chunk. */
+/** A snapshot's metadata, which the receiver gets before the first chunk. */
 export interface SnapshotMeta {
-  /** The last entry that the snapshot includes. A log that begins with this snapshot begins after it. */
+  /** The last entry that the snapshot includes. A log based on this snapshot starts after it. */
   readonly position: LogPosition
-  /** The configuration that was in force there. Undefined while the cluster has its initial members. */
+  /** The configuration as of that entry. Undefined while the cluster still has its initial members. */
   readonly configuration: PlacedConfiguration | undefined
   readonly revision: number
   /** History up to this revision has been deleted. */
@@ -15,29 +15,37 @@ export interface SnapshotMeta {
   readonly featureLevel: number
   /** The checksum of all users and roles. */
   readonly rights: { readonly checksum: number }
-  /** The checksum of the clusters that this one continues. */
+  /** The checksum of this cluster's ancestors. */
   readonly lineage: { readonly checksum: number }
   readonly mirroring: Mirroring
-  /** The set hash over everything that all replicas have in common at this position, in hexadecimal. */
+  /** The set hash of all replicated state at this position, in hexadecimal. */
   readonly stateHash: string
-  /** All of this as bytes, for peers and files: the state store's sealed meta record. See `decodeSnapshotMeta`. */
+  /**
+   * All of the above, encoded for peers and files as the state store's sealed meta record. See `decodeSnapshotMeta`.
+   */
   readonly encoded: Uint8Array
 }
 
-/** A consistent view of a state store at its last checkpoint, taken without stopping anything (§5). */
+/** A consistent view of a state store at its last checkpoint, taken without blocking anything (§5). */
 export interface StateSnapshot {
   readonly meta: SnapshotMeta
   /**
-   * The rows in order, in chunks of about 256 KiB. Each chunk is read only when the caller asks for it. The same
-   * snapshot always gives the same chunks, so an interrupted transfer can continue: pass the `SnapshotBuilder.cursor`
-   * of the receiver as `from`. A cursor is valid only for this snapshot. With another one, start from the beginning.
+   * Yields the rows in order, in chunks of about 256 KiB that are read on demand. A given snapshot always produces
+   * the same chunks, so an interrupted transfer can resume: pass the receiver's `SnapshotBuilder.cursor` as `from`. A
+   * cursor is only valid for the snapshot it came from; with any other, start from the beginning.
    *
-   * There is always a chunk marked as the last. Throws DamagedDataError if a row is damaged, and DiskError.
+   * There is always a chunk marked as the last. Throws DamagedDataError if a row is damaged. Also throws DiskError.
    */
   chunks(from?: SnapshotCursor): AsyncIterable<SnapshotChunk>
-  /** True once it keeps the store from freeing much space. Close it then if it can be taken again later. */
+  /**
+   * True once the snapshot is preventing the store from reclaiming a lot of space. If so, close it if it can be
+   * retaken later.
+   */
   readonly holdsUpSpace: boolean
-  /** Releases the snapshot. Always call this: until then, the store keeps all data that it has replaced since. */
+  /**
+   * Releases the snapshot. Always call this: until then, the store retains all data overwritten since the snapshot
+   * was taken.
+   */
   close(): Promise<void>
 }
 
@@ -51,15 +59,15 @@ export interface SnapshotCursor {
   readonly bytes: number
   /** The key of the row before it. */
   readonly lastKey: Uint8Array
-  /** If it splits a long value, the number of that value's bytes before it. Otherwise 0. */
+  /** If the cursor is in the middle of a long value, the offset within that value. Otherwise 0. */
   readonly cutAt: number
-  /** The checksum of the chunk before it, which seeds the next one's. */
+  /** The checksum of the preceding chunk, which seeds the next one. */
   readonly checksum: number
 }
 
-/** A part of a snapshot, as it is sent to peers and written to files. */
+/** A chunk of a snapshot, as sent to peers and written to files. */
 export interface SnapshotChunk {
-  /** The whole chunk with its checksum, as `SnapshotBuilder.add` expects it. */
+  /** The entire chunk including its checksum, as `SnapshotBuilder.add` expects it. */
   readonly bytes: Uint8Array
   /** The position after it. */
   readonly end: SnapshotCursor
@@ -70,27 +78,27 @@ export interface SnapshotChunk {
 /** Builds a state store from a snapshot's chunks. The state cannot be used before `finish`. */
 export interface SnapshotBuilder {
   readonly meta: SnapshotMeta
-  /** The position reached, from which to continue after a broken connection. Undefined before the first chunk. */
+  /** The position to resume from after a dropped connection. Undefined before the first chunk. */
   readonly cursor: SnapshotCursor | undefined
-  /** True once the last chunk was added. Only `finish` remains. */
+  /** True once the last chunk has been added, so that only `finish` remains. */
   readonly complete: boolean
   /**
-   * Checks and takes a chunk; one at a time. Throws SnapshotError if the chunk is damaged or not the next one.
+   * Verifies and adds a chunk. Calls must not overlap. Throws SnapshotError if the chunk is damaged or out of order.
    * DiskError and DiskFullError stop the node.
    */
   add(chunk: Uint8Array): Promise<void>
   /**
-   * Compares the whole state with its meta (number of rows, chain, hash of present and sessions), makes it durable and
-   * closes it. Throws SnapshotError if they differ; then call `discard`.
+   * Checks the entire state against its metadata (row count, checksum chain, hash of the live keys and sessions),
+   * makes it durable and closes it. Throws SnapshotError on a mismatch, after which you must call `discard`.
    */
   finish(): Promise<void>
-  /** Removes what was built. May follow a failed `finish`, but not a successful one. */
+  /** Removes the partial state. May be called after a failed `finish`, but not after a successful one. */
   discard(): Promise<void>
 }
 
-/** A chunk or a whole snapshot is wrong. The fault lies with the sender or the connection, not with this disk. */
+/** A chunk or an entire snapshot is invalid. The fault lies with the sender or the connection, not the local disk. */
 export class SnapshotError extends Error {
-  /** If true, go on from `SnapshotBuilder.cursor`. Otherwise call `discard` and start again. */
+  /** If true, resume from `SnapshotBuilder.cursor`. Otherwise call `discard` and start over. */
   readonly resumable: boolean
 
   constructor(message: string, options: { cause?: unknown; resumable?: boolean } = {}) {

@@ -17,35 +17,40 @@ import type { Disk } from '../disk.ts'
 import { LevelStateStore } from './level-state-store.ts'
 
 /**
- * A new cluster's log begins this far after the last entry of the state that it inherits. Until it has an identity, the
- * id of a session or a lease is the index of its entry. The gap keeps those apart from ids that the old cluster gave out later.
- * So a client that still holds an old session gets SESSION_EXPIRED, and never another client's answers. The old cluster
- * would have to write 50,000 entries a second for 250 days to bridge the gap.
+ * A new cluster's log starts this far after the last entry of the state it inherits. Until the cluster has an
+ * identity, the id of a session or lease is the index of its entry. The gap keeps these from colliding with ids that
+ * the old cluster issued later, so a client that still has an old session gets SESSION_EXPIRED, never another
+ * client's responses. The old cluster would have to write 50,000 entries per second for 250 days to close the gap.
  */
 const INDEX_GAP = 2 ** 40
 
-/** The cluster that a state is taken from, and where the new one begins. */
+/** The cluster that a state is inherited from, and where the new cluster starts. */
 export interface Inheritance {
   readonly clusterId: Uint8Array
-  /** The new cluster's first revision, if that is above all that are known. Default: its first leader chooses one. */
+  /**
+   * The new cluster's first revision, provided that it exceeds all known revisions. Default: the first leader chooses
+   * one.
+   */
   readonly firstRevision?: number | undefined
   /** The highest revision that the old cluster is known to have reached after this state. */
   readonly reached?: number | undefined
-  /** Names a new folder in which the archive continues, if the state has one. Default: the archive is turned off. */
+  /**
+   * A new directory for the archive to continue in, if the state has an archive. Default: archiving is turned off.
+   */
   readonly archiveFolder?: string
 }
 
-/** The beginning of a cluster that has inherited its state. */
+/** The starting point of a cluster that inherited its state. */
 export interface Beginning {
-  /** The position after which its log begins. */
+  /** The position after which its log starts. */
   readonly boundary: LogPosition
   readonly revision: number
   readonly archive: ArchiveSettings | undefined
 }
 
 /**
- * Turns the state of one cluster into the first state of another, durably: adds the gaps, and removes the sessions, the
- * members and the identity.
+ * Durably converts one cluster's state into the initial state of another: adds the index and revision gaps, and
+ * removes the sessions, members and identity.
  */
 export async function inheritState(
   disk: Disk,
@@ -80,14 +85,14 @@ async function makeOwn(store: LevelStateStore, path: string, from: Inheritance):
   return { boundary: applied, revision, archive: own.mirroring.archive }
 }
 
-/** The meta record of a new cluster's state, made from that of the old one. It has no sessions. */
+/** Derives a new cluster's meta record from the old cluster's. The new state has no sessions. */
 export function successorOf(
   meta: Meta,
   { clusterId, firstRevision, reached = 0, archiveFolder }: Inheritance,
 ): Meta {
   const { applied, revision: lastRevision, lineage, featureLevel } = meta
   const { archive, following, sparseUpTo } = meta.mirroring
-  // Below this level, an older release must be able to restore the other members, to the same state.
+  // Below this level, an older release must be able to restore the other members to an identical state.
   const hasIdentities = featureLevel >= Level.Identity
   const known = Math.max(lastRevision, reached)
   const revision =

@@ -11,18 +11,18 @@ import type { StateStore } from './state-store.ts'
 import { numberedKey, Prefix, decodeMeta, META_KEY } from '../../kv/layout.ts'
 
 /**
- * Rows arrive in order, so a larger write buffer would not save LevelDB any merging. It caches nothing of tables that are
- * mapped into memory, which nearly all are.
+ * Rows arrive in order, so a larger write buffer would not save LevelDB any merging. The block cache is not used for
+ * memory-mapped tables, and nearly all tables are.
  */
 const OPTIONS = { writeBufferSize: 4 * 1024 * 1024, cacheSize: 4 * 1024 * 1024 }
 
-/** The part of a batch that is built in one turn of the event loop, in a small fraction of a millisecond. */
+/** How much of a batch is built per event loop turn, which takes a small fraction of a millisecond. */
 const SLICE_CHANGES = 100
 const SLICE_BYTES = 128 * 1024
 
 const PAGE_ROWS = 1000
 
-/** After all keys. */
+/** Sorts after all keys. */
 const END = Buffer.of(0xff)
 
 export interface LevelStateStoreOptions {
@@ -30,11 +30,11 @@ export interface LevelStateStoreOptions {
   /** The database's name on that disk. */
   readonly name: string
   readonly clock: Clock
-  /** True only at the first start. Later, a missing database is damage. */
+  /** True only on the first start. After that, a missing database counts as damage. */
   readonly createIfMissing: boolean
 }
 
-/** The state machine's checkpoints in LevelDB. */
+/** Stores the state machine's checkpoints in LevelDB. */
 export class LevelStateStore implements StateStore {
   readonly #options: LevelStateStoreOptions
   #database: Database | undefined
@@ -96,7 +96,7 @@ export class LevelStateStore implements StateStore {
   }
 
   async writeCheckpoint(checkpoint: CheckpointChanges, pieceBytes: number): Promise<void> {
-    // After a failure the promise stays, so that nothing reads what the checkpoint left in the store.
+    // After a failure, the rejected promise is kept so that nothing reads the partial checkpoint.
     this.#checkpoint = this.#writePieces(checkpoint, pieceBytes)
     await this.#checkpoint
     this.#checkpoint = undefined
@@ -112,7 +112,7 @@ export class LevelStateStore implements StateStore {
       await batch.write()
       batch = new SlicedBatch(this.#opened().batch())
     }
-    // A table with nothing but new rows never has to be merged with others. That halves what LevelDB writes.
+    // A table that contains only new rows never has to be merged with others, which halves LevelDB's writes.
     const apart = bytes >= OPTIONS.writeBufferSize
     if (apart) {
       await batch.write()
@@ -124,7 +124,7 @@ export class LevelStateStore implements StateStore {
     if (apart) await this.#beginTable()
   }
 
-  /** Has LevelDB write what is in memory to a table. */
+  /** Makes LevelDB flush its memtable to a table. */
   #beginTable(): Promise<void> {
     return this.#opened().compactRange(END, END)
   }
@@ -165,7 +165,7 @@ export class LevelStateStore implements StateStore {
   }
 }
 
-/** A batch that is built over several turns of the event loop if it is large. */
+/** A batch that is built over several event loop turns if it is large. */
 class SlicedBatch {
   readonly #batch: DatabaseBatch
   bytes = 0
@@ -176,7 +176,7 @@ class SlicedBatch {
     this.#batch = batch
   }
 
-  /** Returns true when other tasks should get a turn. */
+  /** Returns true when the caller should yield to the event loop. */
   add([key, value]: StateChange): boolean {
     if (value === undefined) this.#batch.del(key)
     else this.#batch.put(key, value)
@@ -196,21 +196,24 @@ class SlicedBatch {
 const MIB = 1024 * 1024
 
 /**
- * One step compacts tables of about this many bytes. While LevelDB does that, it sorts nothing else, and on a full disk it
- * needs space for what it writes anew.
+ * Each step compacts about this many bytes of tables. Meanwhile, LevelDB compacts nothing else, and even on a full
+ * disk it needs space for the tables that it rewrites.
  */
 const STEP_BYTES = 32 * MIB
 
-/** A step that would free less than this is not worth it. */
+/** A step that would free less than this is skipped. */
 const LEAST_BYTES = 2 * MIB
 
-/** With this many markers in a range, LevelDB merges its tables. */
+/** This many deletion markers in a range make LevelDB merge its tables. */
 const MARKERS = 32
 
-/** After all row numbers: they only grow. */
+/** Greater than every row number. Row numbers only increase. */
 const LAST = Number.MAX_SAFE_INTEGER
 
-/** Rows from one number to before another, with their bytes in tables, and those of them that are deleted. */
+/**
+ * The rows from `from` up to but excluding `to`, with their size in the tables (`bytes`) and how much of that is
+ * deleted (`dead`).
+ */
 interface Range {
   readonly from: number
   readonly to: number
@@ -229,11 +232,12 @@ export async function deletedBytes(database: Database, rows: RowRanges): Promise
 }
 
 /**
- * Has LevelDB drop deleted rows, in the range where that frees the most for the least rewriting. Returns whether it freed
- * anything. Do not call it while a snapshot is open: LevelDB would keep everything that was deleted since.
+ * Makes LevelDB drop deleted rows in the range where that frees the most space for the least rewriting. Returns
+ * whether anything was freed. Do not call this while a snapshot is open, because LevelDB would keep everything
+ * deleted since.
  *
- * LevelDB alone drops a deleted row when it sorts the tables around it, which it does where something is written. But the
- * numbers of rows only grow, so nothing is ever written there again.
+ * By itself, LevelDB only drops a deleted row when it compacts the surrounding tables, which it does where keys are
+ * written. But row numbers only increase, so those ranges are never written to again.
  */
 export async function reclaimRows(database: Database, rows: RowRanges): Promise<boolean> {
   const bytes = await bytesOfRows(database)
@@ -244,13 +248,15 @@ export async function reclaimRows(database: Database, rows: RowRanges): Promise<
     range.bytes - (await bytesOfRows(database, range.from, range.to)) >= range.dead / 2
   await compact(database, range)
   if (await freed()) return true
-  // A snapshot was open when LevelDB merged the deletions with the rows. It looks at them again only below newer entries.
+  // A snapshot was open when LevelDB merged the deletions with the rows. It only revisits them below newer entries.
   await mark(database, range)
   await compact(database, range)
   return freed()
 }
 
-/** Halves a range until one step can compact it. Of two halves, takes the one with more to free, and less to keep. */
+/**
+ * Bisects a range until a single step can compact it, each time picking the half with more to free and less to keep.
+ */
 async function deadest(database: Database, rows: RowRanges, range: Range): Promise<Range> {
   const { from, to } = range
   const middle = rows.middle(from, to)
@@ -270,7 +276,7 @@ function compact(database: Database, { from, to }: Range): Promise<void> {
   return database.compactRange(numberedKey(Prefix.Row, from), numberedKey(Prefix.Row, to - 1))
 }
 
-/** Deletes keys that never exist, all over a range. */
+/** Writes deletion markers for nonexistent keys, spread evenly across a range. */
 async function mark(database: Database, { from, to }: Range): Promise<void> {
   const batch = database.batch()
   for (let i = 0; i <= MARKERS; i++) {
@@ -281,12 +287,12 @@ async function mark(database: Database, { from, to }: Range): Promise<void> {
 }
 
 /**
- * Rolls back a checkpoint that a crash interrupted: removes the rows that are newer than the last one of the finished checkpoint.
- * A checkpoint writes everything else in its last batch.
+ * Rolls back a checkpoint that a crash interrupted, by removing the rows that are newer than the last completed
+ * checkpoint. A checkpoint writes everything else in its final batch.
  *
- * Writes one synced batch. If a crash interrupts this, too, the next start repeats it. Rejects with DamagedDataError if
- * the state's meta record is broken, with WrongDirectoryError if it is of another format version, and with the database's
- * errors.
+ * Writes one synced batch; after another crash, the next start repeats it. Rejects with DamagedDataError if the
+ * state's meta record is corrupt, with WrongDirectoryError if it has a different format version, and with any
+ * database error.
  */
 export async function rollBackUnfinished(database: Database): Promise<void> {
   const meta = database.getSync(META_KEY)

@@ -4,12 +4,12 @@ import type { Disk } from '../disk.ts'
 import { LevelStateStore } from './level-state-store.ts'
 import type { StateStore } from './state-store.ts'
 
-/** The prefix of the names of state databases. A number follows. */
+/** State databases are named with this prefix followed by a number. */
 export const STATE = 'state-'
 
 /**
- * The state in force, and others that may be left beside it. The log's record names the one in force. A crash can leave
- * others: snapshots that never came into force, and states that a snapshot has replaced (§5).
+ * Manages the current state, and any others left next to it. The log's state record names the current one. A crash
+ * can leave others behind: snapshots that were never installed, and states that a snapshot replaced (§5).
  */
 export class StateDirectories {
   readonly #disk: Disk
@@ -18,7 +18,7 @@ export class StateDirectories {
   #store: StateStore | undefined
   #lastNumber = 0
 
-  /** @param name the state in force */
+  /** @param name the current state */
   constructor(disk: Disk, clock: Clock, name: string) {
     this.#disk = disk
     this.#clock = clock
@@ -30,7 +30,7 @@ export class StateDirectories {
     return this.#store
   }
 
-  /** Opens the state in force and removes all others. Only the first start creates it. */
+  /** Opens the current state and removes all others. The state is only created on the first start. */
   async open(createIfMissing: boolean): Promise<void> {
     this.#store = await this.#open(this.#name, createIfMissing)
     for (const name of await this.#disk.list()) {
@@ -70,7 +70,7 @@ export class StateDirectories {
   }
 }
 
-/** An unused name for a state. If that state never comes into force, the node's next start removes it. */
+/** Returns an unused name for a state. If that state never becomes current, the node removes it on its next start. */
 export async function unusedStateName(disk: Pick<Disk, 'list'>): Promise<string> {
   const numbers = (await disk.list()).map((name) => Number(/^state-(\d+)$/.exec(name)?.[1] ?? 0))
   return `state-${Math.max(0, ...numbers) + 1}`

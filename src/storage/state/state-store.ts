@@ -3,37 +3,43 @@ import type { CheckpointChanges, StateChange, StateReader } from '../../kv/types
 import type { StateSnapshot } from '../snapshot/snapshot.ts'
 
 /**
- * The store for checkpoints of the state machine: plain ordered bytes, which only the state machine understands
- * (`src/kv/layout.ts`). It lags behind the log and never contradicts it.
+ * Stores the state machine's checkpoints as ordered binary records that only the state machine interprets
+ * (`src/kv/layout.ts`). It lags behind the log, but never contradicts it.
  */
 export interface StateStore extends StateReader {
-  /** Opens the store. Undoes a checkpoint that a crash interrupted. */
+  /** Opens the store, rolling back any checkpoint that a crash interrupted. */
   open(): Promise<void>
   /**
-   * Writes a checkpoint, all or nothing: a crash leaves no part of it. `scan` never sees an unfinished one and waits for
-   * its end if necessary. But `get` may already find its values.
+   * Writes a checkpoint atomically with respect to crashes. `scan` never sees a partial checkpoint, and waits for it
+   * to finish if necessary, but `get` may already return its values.
    *
-   * @param pieceBytes the approximate size of each batch, for the part that may be written in several batches
+   * @param batchBytes the approximate size of each batch, for the part that can be split into several batches
    */
   writeCheckpoint(checkpoint: CheckpointChanges, pieceBytes: number): Promise<void>
   /** Writes one synced, atomic batch. Builds it in slices, so that a large one does not block the event loop. */
   write(changes: Iterable<StateChange>): Promise<void>
   /**
-   * Frees the space of deleted rows if they take more than `allowedBytes`: for a second at most, on a usual disk. Returns
-   * whether there is more to do. Absent if the space is free at once.
+   * Reclaims the space of deleted rows if it exceeds `allowedBytes`. A call takes at most a second on a typical disk.
+   * Returns whether there is more to do. Absent if the store frees space immediately.
    *
-   * @param rows those that are not deleted
+   * @param rows the rows that have not been deleted
    */
   reclaim?(rows: RowRanges, allowedBytes: number): Promise<boolean>
-  /** The space that rows take on disk, with deleted ones that are not freed yet. Absent if the store has no files. */
+  /**
+   * The disk space used by rows, including deleted rows that have not been reclaimed. Absent if the store has no
+   * files.
+   */
   rowBytes?(): Promise<number>
-  /** Checks the store's files, slowly. Rejects with DamagedDataError or DiskError. Absent if it has no files. */
+  /**
+   * Verifies the store's files at a throttled rate. Rejects with DamagedDataError or DiskError. Absent if it has no
+   * files.
+   */
   verifyFiles?(pace: (bytes: number) => Promise<void>): Promise<void>
   /**
-   * A view of the last checkpoint written; undefined if there is none yet. Not to be called while one is written. Close it
-   * before the store. Throws DamagedDataError if the checkpoint's record is broken.
+   * Returns a view of the last checkpoint, or undefined if there is none yet. Do not call this while a checkpoint is
+   * being written, and close the view before the store. Throws DamagedDataError if the checkpoint record is corrupt.
    *
-   * @param present the present changes as of this checkpoint, by the state machine that wrote it
+   * @param liveRows the live changes as of this checkpoint, according to the state machine that wrote it
    */
   snapshot(present: PresentRows): Promise<StateSnapshot | undefined>
   close(): Promise<void>
