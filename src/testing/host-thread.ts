@@ -6,10 +6,13 @@ import { MessageChannel, Worker } from 'node:worker_threads'
 import { InvalidArgumentError, UnavailableError } from '../index.ts'
 import type { Command, Failure, Greeting, Plan } from './host.ts'
 
-/** Always the built file: the thread has none of the test runner's loaders. */
+/** Always the built file, because the thread has none of the test runner's loaders. */
 const HOST = join(import.meta.dirname, '../../dist/testing/host.bundle.js')
 
-/** The test's end of the thread that runs the nodes. It keeps the process alive only while a command is under way. */
+/**
+ * The test's handle on the thread that runs the nodes. It keeps the process alive only while a command is in
+ * progress.
+ */
 export class HostThread {
   readonly greeting: Promise<Greeting>
   readonly #ids: readonly string[]
@@ -31,7 +34,7 @@ export class HostThread {
     })
   }
 
-  /** Starts or kills a node, unless that is done already. */
+  /** Starts or kills a node. Does nothing if the node is already in that state. */
   async run(action: Command['action'], id: string): Promise<void> {
     const { port1: answers, port2: reply } = new MessageChannel()
     this.#worker.postMessage({ action, id, reply } satisfies Command, [reply])
@@ -44,7 +47,7 @@ export class HostThread {
     if (failure) throw new UnavailableError(`cannot ${action} ${id}: ${failure.message}`)
   }
 
-  /** Ends the nodes and the thread, and removes their data. */
+  /** Stops the nodes and the thread, and removes their data. */
   async close(): Promise<void> {
     try {
       await Promise.all(this.#ids.map((id) => this.run('kill', id)))

@@ -1,5 +1,5 @@
-// The worker thread in which the nodes of a test cluster run. Fake timers, mocked modules and the sandboxes of test runners
-// do not reach it.
+// The worker thread that runs a test cluster's nodes, isolated from fake timers, mocked modules and test runner
+// sandboxes.
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads'
@@ -10,14 +10,14 @@ import { NEWEST_LEVEL } from '../kv/feature-level.ts'
 import { type RunningNode, startNode } from '../server/node.ts'
 import { Relay } from './relay.ts'
 
-/** The data that the thread is started with. */
+/** The thread's `workerData`. */
 export interface Plan {
   readonly ids: readonly string[]
   readonly directory: string
   readonly settings: Readonly<Record<string, string | number | boolean>>
 }
 
-/** The first message of the thread. No node runs yet. */
+/** The thread's first message, sent before any node is running. */
 export interface Greeting {
   readonly endpoints: string[]
   readonly featureLevel: number
@@ -26,7 +26,7 @@ export interface Greeting {
 export interface Command {
   readonly action: 'start' | 'kill'
   readonly id: string
-  /** Gets a `Failure`, or null. */
+  /** Receives a `Failure`, or null on success. */
   readonly reply: MessagePort
 }
 
@@ -35,14 +35,14 @@ export interface Failure {
   readonly isConfiguration: boolean
 }
 
-/** Quick elections, and no reserve on a disk that other tests fill. */
+/** Fast elections, and no free space reserve, since other tests may fill the disk. */
 const DEFAULTS = { heartbeatMs: 30, electionMs: 300, minFreeBytes: 0, warmUp: 'off', logLevel: 'silent' }
 
 interface Member {
   readonly clients: Relay
   readonly peers: Relay
   node?: RunningNode | undefined
-  /** Its commands are carried out one after the other. */
+  /** Serializes this member's commands. */
   idle: Promise<void>
 }
 

@@ -1,4 +1,4 @@
-/** `balsa/testing`: a real cluster for the tests of your own program. See docs/test-clusters.md. */
+/** `balsa/testing`: a real cluster for your application's tests. See docs/test-clusters.md. */
 import { inspect } from 'node:util'
 import { checkOptions } from '../client/arguments.ts'
 import { systemClock } from '../clock.ts'
@@ -15,21 +15,21 @@ import { HostThread } from './host-thread.ts'
 import type { Greeting } from './host.ts'
 
 export interface TestClusterOptions {
-  /** From 1 to 7. It takes three to survive the loss of one. Default: 1. */
+  /** The number of nodes, from 1 to 7. At least three are needed to survive the loss of one. Default: 1. */
   readonly nodes?: number | undefined
-  /** Settings of all nodes, named as in a configuration file: `{ logLevel: 'info' }`. See docs/configuration.md. */
+  /** Settings for all nodes, named as in a configuration file: `{ logLevel: 'info' }`. See docs/configuration.md. */
   readonly settings?: Readonly<Record<string, string | number | boolean>> | undefined
 }
 
 export interface TestCluster extends AsyncDisposable {
-  /** The addresses for clients. They stay the same when nodes restart. */
+  /** The client addresses. They stay the same across node restarts. */
   readonly endpoints: string[]
   readonly nodes: readonly TestNode[]
-  /** Makes a client, which is closed with the cluster. */
+  /** Creates a client that is closed when the cluster stops. */
   client(options?: Partial<ClientOptions>): BalsaClient
-  /** Waits until all running nodes follow one leader. Rejects with UNAVAILABLE if no majority is running. */
+  /** Waits until all running nodes agree on a leader. Rejects with UNAVAILABLE unless a majority is running. */
   leader(): Promise<TestNode>
-  /** Closes the clients, ends the nodes and removes their data. Calling it again is harmless. */
+  /** Closes the clients, stops the nodes and removes their data. Safe to call more than once. */
   stop(): Promise<void>
 }
 
@@ -37,21 +37,24 @@ export interface TestNode {
   /** `n1`, `n2`, … */
   readonly id: string
   readonly endpoint: string
-  /** Ends the node without warning: its connections break, and a leader names no successor. Its data stays. */
+  /** Stops the node abruptly: its connections drop, and a leader does not transfer leadership. Its data is kept. */
   kill(): Promise<void>
-  /** Kills the node if it is running, and starts it on its data. If a majority is running, waits until it serves. */
+  /**
+   * Kills the node if it is running, and starts it with its existing data. If a majority is running, waits until it
+   * is serving.
+   */
   restart(): Promise<void>
 }
 
 const OPTIONS = new Set<string>(['nodes', 'settings'] satisfies (keyof TestClusterOptions)[])
 const MAX_NODES = 7
 const POLL_MS = 10
-/** The longest wait for a leader, in milliseconds. Generous, because machines that run tests are often overloaded. */
+/** How long to wait for a leader, in milliseconds. Generous, because test machines are often overloaded. */
 const PATIENCE_MS = 30_000
 
 /**
- * Starts an empty cluster in this process, on free loopback ports and in a temporary directory. Resolves when all nodes serve.
- * Rejects with INVALID_ARGUMENT if an option or a setting is wrong.
+ * Starts an empty cluster in this process, on free loopback ports and in a temporary directory. Resolves once all
+ * nodes are serving. Rejects with INVALID_ARGUMENT if an option or setting is invalid.
  */
 export async function startTestCluster(options?: TestClusterOptions): Promise<TestCluster> {
   const { nodes = 1, settings = {} } = checkOptions(options, OPTIONS) ?? {}
@@ -115,7 +118,7 @@ class Cluster implements TestCluster {
   }
 
   stop(): Promise<void> {
-    // Clients first, so that they can still revoke their leases.
+    // Close the clients first, so that they can still revoke their leases.
     return (this.#stopped ??= Promise.allSettled(this.#clients.map((client) => client.close())).then(() =>
       this.#host.close(),
     ))
@@ -138,7 +141,10 @@ class Cluster implements TestCluster {
     await this.#settle()
   }
 
-  /** Waits until the running nodes serve, and returns their leader; undefined if they are no majority. */
+  /**
+   * Waits until the running nodes are serving, and returns their leader. Returns undefined if they are not a
+   * majority.
+   */
   async #settle(): Promise<TestNode | undefined> {
     const clock = systemClock({ keepAlive: true })
     const deadline = clock.now() + PATIENCE_MS
@@ -156,7 +162,7 @@ class Cluster implements TestCluster {
   #agreedLeader(statuses: readonly NodeStatus[]): TestNode | undefined {
     const leader = statuses.find(({ role }) => role === 'leader')
     const ready = statuses.filter(
-      // A new cluster turns its features on a moment after its first election.
+      // A new cluster enables its features shortly after its first election.
       ({ health, term, featureLevel }) =>
         health === 'serving' && term === leader?.term && featureLevel === this.#featureLevel,
     )

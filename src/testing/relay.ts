@@ -3,15 +3,15 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { parseAddress } from '../config/address.ts'
 
 /**
- * A loopback port that passes its connections on to a node, and stays bound while the node is down. A port that the node
- * gave back could go to a test in another process, and the node could not return to its address.
+ * A loopback port that forwards connections to a node, and stays bound while the node is down. If the port were
+ * released, a test in another process could take it, and the node could not get its address back.
  */
 export class Relay {
-  /** The place at which the node listens now. Without it, connections are reset. */
+  /** The address that the node is currently listening on. While undefined, connections are reset. */
   target: string | undefined
   readonly #server = createServer({ noDelay: true }, (socket) => this.#passOn(socket))
 
-  /** Listens until the thread ends. */
+  /** Listens until the thread exits. */
   static async open(): Promise<Relay> {
     const relay = new Relay()
     await once(relay.#server.listen({ host: '127.0.0.1', port: 0, exclusive: true }), 'listening')
