@@ -2,31 +2,30 @@ import { spawn } from 'node:child_process'
 import type { ChaosTarget, FaultKind, Slowness } from './target.ts'
 import { FaultsError } from './faults-error.ts'
 
-/** The service that has all disks, at `/disks/<node>`, and can fill them: see docker/compose.chaos.yaml. */
+/** The service that mounts every node's disk at `/disks/<node>` and can fill it. See docker/compose.chaos.yaml. */
 const DISKS = 'disks'
 const FILLER = '.chaos-fill'
 
-/** A disk with more free space than this is not filled, because it may be the machine's own disk. In KiB. */
+/** A disk with more free space than this is never filled, because it may be the host's own disk. */
 const LARGEST_FILL_KIB = 4 * 1024 * 1024
 
-/** A node that has not stopped after this time is killed, in seconds. */
+/** Seconds to wait for a node to stop before killing it. */
 const STOP_GRACE_S = '20'
 
-/** The requirement of a fault that not every project meets. */
+/** Prerequisites of the faults that are not available everywhere. */
 const NEEDS: Readonly<Partial<Record<FaultKind, string>>> = {
   cut: 'Linux, a local Docker engine, and root or passwordless sudo',
   slow: 'Linux with netem (sch_netem), a local Docker engine, and root or passwordless sudo',
   disk: 'the `disks` service from docker/compose.chaos.yaml',
 }
 
-/** Number of attempts to pause a container. */
 const PAUSE_TRIES = 8
 
 /**
- * Opens a running compose project. The engine kills and pauses nodes. iptables cuts links in the network of the
- * receiving container, which needs root on the engine's own machine. The kernel's netem makes links slow. The service
- * `disks` fills disks. `supports` has only the faults that are possible here. Rejects with a FaultsError if no engine
- * answers, or if the project has no nodes or does not publish their ports.
+ * Opens a running Compose project. Docker kills and pauses nodes. iptables cuts links in the receiving container's
+ * network namespace, which requires root on the Docker host. netem slows links down, and the `disks` service fills
+ * disks. `supports` lists only the faults that are available here. Rejects with a FaultsError if Docker is
+ * unreachable, or if the project has no nodes or does not publish their ports.
  */
 export async function openComposeTarget(options: ComposeOptions): Promise<ChaosTarget> {
   const project = await ComposeProject.open(options)
@@ -73,7 +72,7 @@ class ComposeTarget implements ChaosTarget {
   async kill(id: string): Promise<void> {
     const { container, state } = await this.#find(id)
     if (state === 'exited') return
-    // The node ended by itself and has no process now, but the engine is about to restart it.
+    // The node has exited and has no process right now, but Docker is about to restart it.
     if (state === 'restarting') await this.#project.docker('stop', '--time', '0', container)
     else await this.#project.docker('kill', '--signal', 'KILL', container)
   }
@@ -87,7 +86,7 @@ class ComposeTarget implements ChaosTarget {
   async start(id: string): Promise<void> {
     const { container, state } = await this.#find(id)
     if (state === 'running' || state === 'paused') return
-    // The engine waits up to a minute between restarts. This starts the container at once.
+    // Docker waits up to a minute between restarts. Stopping the container first lets it start immediately.
     if (state === 'restarting') await this.#project.docker('stop', '--time', '0', container)
     await this.#project.docker('start', container)
     await this.#links.apply()
@@ -101,7 +100,7 @@ class ComposeTarget implements ChaosTarget {
         await this.#project.docker('pause', container)
         return
       } catch (error) {
-        // On a busy machine the freezer may not catch every thread in time ("unable to freeze"). Trying again helps.
+        // On a busy machine the freezer may not catch every thread in time ("unable to freeze"), so retry.
         if (left <= 1 || !/unable to freeze/.test(String(error))) throw error
       }
     }
@@ -119,7 +118,7 @@ class ComposeTarget implements ChaosTarget {
   }
 
   async slow(id: string, how: Slowness): Promise<void> {
-    // iptables can lose packets. A delay and a limited bandwidth need a kernel with netem.
+    // iptables can drop packets, but delays and bandwidth limits require netem.
     this.#need(how.delayMs > 0 || how.mbitPerSecond !== undefined ? 'slow' : 'cut')
     await this.#find(id)
     await this.#links.slow(id, how)
@@ -131,7 +130,7 @@ class ComposeTarget implements ChaosTarget {
     if (!(free <= LARGEST_FILL_KIB))
       throw new FaultsError(`the disk of ${id} has ${free} KiB free, which is too much to fill`)
     this.#full.add(id)
-    // This ends with "no space left", as intended.
+    // This fails with "no space left", as intended.
     await this.#onDisk(id, `cat /dev/zero 2>/dev/null >"$1/${FILLER}" || true`)
   }
 
@@ -158,7 +157,7 @@ class ComposeTarget implements ChaosTarget {
     }
   }
 
-  /** Runs a shell script that gets the path of the node's disk as `$1`. */
+  /** Runs a shell script with the path of the node's disk as `$1`. */
   #onDisk(id: string, script: string): Promise<string> {
     return this.#project.compose('exec', '-T', DISKS, 'sh', '-c', script, 'sh', `/disks/${id}`)
   }
@@ -170,30 +169,30 @@ class ComposeTarget implements ChaosTarget {
   }
 }
 
-/** A running compose project, as `docker compose` takes it. */
+/** Identifies a running Compose project, as the flags of `docker compose` do. */
 export interface ComposeOptions {
   /** Compose files. Later files override earlier ones. */
   readonly files: readonly string[]
-  /** The project's name. Default: the name in the last file that has one. */
+  /** The project name. Default: the name in the last file that sets one. */
   readonly project?: string
-  /** Default: this machine's programs. */
+  /** Runs external commands. Default: spawns them on this machine. */
   readonly run?: RunCommand
 }
 
 /** The current state of a node's container. */
 interface NodeContainer {
   readonly id: string
-  /** The container's id. */
+  /** The container ID. */
   readonly container: string
   /** `running`, `paused`, `restarting`, `exited`, … */
   readonly state: string
-  /** The process id on the engine's machine, 0 if none is running. It changes with every start. */
+  /** The PID on the Docker host, or 0 if not running. Changes on every start. */
   readonly pid: number
   /** The exit code of the last process. */
   readonly exitCode: number
-  /** Its addresses in the project's networks. They may change with every start. */
+  /** The container's IP addresses in the project's networks. May change on every start. */
   readonly addresses: readonly string[]
-  /** The `host:port` on this machine at which its client port is published. */
+  /** The local `host:port` where its client port is published. */
   readonly published: string | undefined
 }
 
@@ -211,7 +210,7 @@ interface Inspected {
 
 const SERVICE = 'com.docker.compose.service'
 
-/** The containers of a project. Those with a `BALSA_ID` in their environment are nodes. */
+/** The containers of a project. Those with `BALSA_ID` in their environment are nodes. */
 class ComposeProject {
   readonly #base: readonly string[]
   readonly #run: RunCommand
@@ -223,7 +222,7 @@ class ComposeProject {
     this.#run = run
   }
 
-  /** Finds the project's containers, once. Rejects with a FaultsError if there are none. */
+  /** Looks up the project's containers once. Rejects with a FaultsError if there are none. */
   static async open(options: ComposeOptions): Promise<ComposeProject> {
     const project = new ComposeProject(options)
     const listed = await project.compose('ps', '--all', '--quiet')
@@ -246,7 +245,7 @@ class ComposeProject {
     return this.#run('docker', args)
   }
 
-  /** Runs a program in the network of a process. This needs root, so it uses `sudo` if necessary. */
+  /** Runs a program in the network namespace of a process. Requires root, so it uses `sudo` if necessary. */
   inNetworkOf(pid: number, program: string, args: readonly string[], input?: string): Promise<string> {
     const inside = ['nsenter', '--target', String(pid), '--net', program, ...args]
     const [first = '', ...rest] = process.getuid?.() === 0 ? inside : ['sudo', '--non-interactive', ...inside]
@@ -261,7 +260,6 @@ class ComposeProject {
     return nodes.sort((one, other) => one.id.localeCompare(other.id, 'en', { numeric: true }))
   }
 
-  /** True if a service of this name is running. */
   async isRunning(service: string): Promise<boolean> {
     return (await this.compose('ps', '--services', '--status', 'running')).split('\n').includes(service)
   }
@@ -290,7 +288,8 @@ function valueIn(env: readonly string[], name: string): string | undefined {
 }
 
 /**
- * Runs a program to its end. Resolves with its standard output. Rejects with a FaultsError that has its error output.
+ * Runs a program to completion and resolves with its stdout. On failure, rejects with a FaultsError that contains its
+ * stderr.
  */
 export type RunCommand = (program: string, args: readonly string[], input?: string) => Promise<string>
 
@@ -309,19 +308,19 @@ const runCommand: RunCommand = (program, args, input = '') =>
       const words = Buffer.concat(said).toString().trim()
       failed(words === '' ? `exited with ${signal ?? code}` : words)
     })
-    // A program may end without reading its input. Then its exit code counts, not the broken pipe.
+    // A program may exit without reading its input. Its exit code matters then, not the broken pipe.
     child.stdin.on('error', () => {})
     child.stdin.end(input)
   })
 
-/** The rules that were written into a node's network. */
+/** The rules installed in a node's network namespace. */
 interface Written {
-  /** The process that had the network. After a restart the node has a new network without the rules. */
+  /** The process that owned the namespace. A restarted node gets a new namespace without the rules. */
   readonly pid: number
   readonly delayed: boolean
 }
 
-/** Keeps the link faults between nodes, and writes them into the networks of the containers. */
+/** Tracks the link faults between nodes and installs them in the containers' network namespaces. */
 class ComposeLinks {
   readonly #project: ComposeProject
   readonly #cuts = new Map<string, Set<string>>()
@@ -334,7 +333,9 @@ class ComposeLinks {
     this.#project = project
   }
 
-  /** Finds out whether rules can be written in a node's network, and whether its kernel can delay packets. */
+  /**
+   * Checks whether rules can be installed in a node's network namespace, and whether the kernel can delay packets.
+   */
   async probe(pid: number): Promise<{ cut: boolean; slow: boolean }> {
     const works = async (program: string, args: readonly string[]) => {
       try {
@@ -349,7 +350,7 @@ class ComposeLinks {
     return { cut, slow }
   }
 
-  /** Removes the rules that an interrupted run has left behind. */
+  /** Removes rules left behind by an interrupted run. */
   async clearLeftovers(pids: readonly number[]): Promise<void> {
     await Promise.all(pids.map((pid) => this.#project.inNetworkOf(pid, 'sh', ['-c', CLEAR])))
   }
@@ -361,7 +362,7 @@ class ComposeLinks {
     return this.apply()
   }
 
-  /** Delays packets to and from the node, or loses some of them. */
+  /** Delays or drops packets to and from the node. */
   slow(id: string, how: Slowness): Promise<void> {
     this.#slow.set(id, how)
     return this.apply()
@@ -375,8 +376,8 @@ class ComposeLinks {
   }
 
   /**
-   * Writes the faults into the networks of all running nodes. It must also be called after a node starts, because the
-   * node then has a new process, network and address. Calls during a running one are combined into one call after it.
+   * Installs the faults on all running nodes. Must also be called after a node starts, because it then has a new
+   * process, namespace and address. Calls made while one is in progress are coalesced into a single follow-up call.
    */
   apply(): Promise<void> {
     this.#waiting ??= this.#current.then(async () => {
@@ -403,7 +404,7 @@ class ComposeLinks {
       .filter(({ delayMs, mbitPerSecond }) => delayMs > 0 || mbitPerSecond < Infinity)
     const before = this.#written.get(id)
     const same = before?.pid === pid
-    // This network has no rules, and needs none.
+    // This namespace has no rules and needs none.
     if (!same && heard.length === 0 && sent.length === 0) return void this.#written.delete(id)
     const inside = (program: string, args: readonly string[], input?: string) =>
       this.#project.inNetworkOf(pid, program, args, input)
@@ -429,15 +430,15 @@ class ComposeLinks {
   }
 }
 
-/** The loss of packets that a node receives from another one. */
+/** Packet loss on the traffic that a node receives from one peer. */
 interface HeardFrom {
   /** The addresses of the sender. */
   readonly addresses: readonly string[]
-  /** The share of packets that are lost, from 0 to 1. With 1, nothing arrives. */
+  /** The fraction of packets dropped, from 0 to 1. */
   readonly loss: number
 }
 
-/** The delay and bandwidth of packets that a node sends to another one. */
+/** Delay and bandwidth limit on the traffic that a node sends to one peer. */
 interface SentTo {
   readonly addresses: readonly string[]
   readonly delayMs: number
@@ -445,23 +446,25 @@ interface SentTo {
   readonly mbitPerSecond: number
 }
 
-/** The iptables chain in a node's network that has all rules for faults, and no other rules. */
+/** The iptables chain that holds all fault rules in a node's namespace, and nothing else. */
 const CHAIN = 'BALSA-CHAOS'
 
-/** The size of the queue before a slow link: QUEUE_MS milliseconds of its bandwidth, but at least LEAST_PACKETS. */
+/** A slow link queues QUEUE_MS milliseconds' worth of its bandwidth, but at least MIN_QUEUE_PACKETS. */
 const QUEUE_MS = 200
 const LEAST_PACKETS = 10
 const PACKET_BYTES = 1500
 
-/** The engine's name for the network device of a container. */
+/** Docker's name for a container's network interface. */
 const DEVICE = 'eth0'
 
-/** The first bands of `prio` carry all traffic that no filter selects: everything that is not for a slow link. */
+/**
+ * The first bands of `prio` carry the traffic that no filter matches, that is, everything not bound for a slow link.
+ */
 const PLAIN_BANDS = 3
 
 /**
- * The input for `iptables-restore --noflush`. It replaces all rules of our chain in one step. The rules drop only
- * packets from other nodes, so clients can still reach the published port.
+ * Builds the input for `iptables-restore --noflush`, which atomically replaces all rules in our chain. The rules only
+ * drop packets from other nodes, so clients can still reach the published port.
  */
 function lossInput(faults: readonly HeardFrom[]): string {
   const rules = faults.flatMap(({ addresses, loss }) =>
@@ -474,7 +477,9 @@ function lossInput(faults: readonly HeardFrom[]): string {
   return ['*filter', `:${CHAIN} - [0:0]`, ...rules, 'COMMIT', ''].join('\n')
 }
 
-/** The input for `tc -batch -`, for a device without our queue: a band for each delay, and filters that fill it. */
+/**
+ * Builds the input for `tc -batch -` on a device without our qdisc: one band per delay, and the filters that feed it.
+ */
 function delayInput(faults: readonly SentTo[]): string {
   const bands = faults.map(({ addresses, delayMs, mbitPerSecond }, i) => {
     const band = PLAIN_BANDS + 1 + i
@@ -490,24 +495,30 @@ function delayInput(faults: readonly SentTo[]): string {
   return [root, ...bands.flat(), ''].join('\n')
 }
 
-/** The limits of a link. A slow link has room for the packets on their way and a router's queue, others for 10000. */
+/**
+ * The netem limits of a link. A rate-limited link holds the packets in flight plus a router's queue; others hold
+ * 10000.
+ */
 function widthOf(delayMs: number, mbitPerSecond: number): string {
   if (mbitPerSecond === Infinity) return 'limit 10000'
   const packets = Math.ceil((mbitPerSecond * 125 * (delayMs + QUEUE_MS)) / PACKET_BYTES)
   return `rate ${Math.round(mbitPerSecond * 1000)}kbit limit ${Math.max(packets, LEAST_PACKETS)}`
 }
 
-/** Arguments for `tc` that remove all our queues. */
+/** `tc` arguments that remove all our qdiscs. */
 const NO_DELAY: readonly string[] = Object.freeze(['qdisc', 'del', 'dev', DEVICE, 'root'])
 
-/** Arguments for `tc` that test whether this kernel can delay packets. They use `lo`, which has no node's traffic. */
+/**
+ * `tc` arguments that test whether the kernel can delay packets. They use `lo`, which carries no traffic between
+ * nodes.
+ */
 const PROBE_DELAY: readonly string[] = Object.freeze('qdisc add dev lo root netem delay 0ms'.split(' '))
 
-/** Arguments for `tc` that undo PROBE_DELAY. */
+/** `tc` arguments that undo PROBE_DELAY. */
 const UNPROBE_DELAY: readonly string[] = Object.freeze('qdisc del dev lo root'.split(' '))
 
-/** For `sh -c`: sends incoming packets through our chain, unless that is already the case. */
+/** Shell script that routes incoming packets through our chain, unless they already are. */
 const ENTER_CHAIN = `iptables --wait -C INPUT -j ${CHAIN} 2>/dev/null || iptables --wait -I INPUT -j ${CHAIN}`
 
-/** For `sh -c`: removes all our rules and queues. Succeeds even if there are none. */
+/** Shell script that removes all our rules and qdiscs. Succeeds even if there are none. */
 const CLEAR = `iptables --wait -F ${CHAIN} 2>/dev/null; tc ${NO_DELAY.join(' ')} 2>/dev/null; true`

@@ -1,4 +1,4 @@
-/** A fault, scenario or target that cannot be used. The message says what to change. */
+/** An invalid or unsupported fault, scenario or target. The message says what to change. */
 export class FaultsError extends Error {
   override readonly name = 'FaultsError'
 }

@@ -1,4 +1,4 @@
-/** `balsa/chaos`: injects faults into a cluster under load, and judges its behaviour. */
+/** `balsa/chaos`: injects faults into a cluster under load and verifies its behavior. */
 export { type ComposeOptions, openComposeTarget } from './compose.ts'
 export { FaultsError } from './faults-error.ts'
 export type { FaultSpan } from './injector.ts'

@@ -5,11 +5,11 @@ import type { ChaosTarget, FaultKind } from './target.ts'
 import { pause } from './waiting.ts'
 import type { Watcher } from './watcher.ts'
 
-/** A step that concerns the leader waits at most this long for one, in milliseconds. */
+/** How long a step that targets the leader waits for one to be elected. */
 const LEADER_PATIENCE_MS = 10_000
 const POLL_MS = 20
 
-/** The period of a fault, in milliseconds since the start of the run. */
+/** The interval during which a fault was active, in milliseconds since the start of the run. */
 export interface FaultSpan {
   readonly kind: FaultKind
   readonly label: string
@@ -19,7 +19,7 @@ export interface FaultSpan {
   readonly toMs: number
 }
 
-/** A node that a step has named, and the term at that time. */
+/** A node that a step named with `as`, and the term at that time. */
 interface Remembered {
   readonly node: string
   readonly term: number
@@ -27,7 +27,7 @@ interface Remembered {
 
 type OpenFault = Omit<FaultSpan, 'toMs'>
 
-/** Carries out the steps on a target and keeps track of all faults. */
+/** Executes steps against a target and tracks all faults. */
 export class Injector {
   readonly #target: ChaosTarget
   readonly #watcher: Watcher
@@ -36,7 +36,7 @@ export class Injector {
   readonly #names = new Map<string, Remembered>()
   readonly #down = new Set<string>()
   readonly #paused = new Set<string>()
-  /** Nodes whose disk was full at some time. They may have stopped by themselves. */
+  /** Nodes whose disk has been filled at some point. They may have exited on their own. */
   readonly #filled = new Set<string>()
   #open: OpenFault[] = []
   readonly #spans: FaultSpan[] = []
@@ -48,7 +48,7 @@ export class Injector {
     this.#began = clock.now()
   }
 
-  /** The nodes that should be running: those that are not killed, stopped or paused. */
+  /** The nodes that should be running: those not killed, stopped or paused. */
   get running(): readonly string[] {
     return this.#target.nodes.filter((id) => !this.#down.has(id) && !this.#paused.has(id))
   }
@@ -58,7 +58,7 @@ export class Injector {
     return this.#open.map(({ label }) => label)
   }
 
-  /** All faults so far. Active ones are shown as ending now. */
+  /** All faults so far. Active ones are reported as ending now. */
   spans(): readonly FaultSpan[] {
     return [...this.#spans, ...this.#open.map((open) => ({ ...open, toMs: this.#now() }))]
   }
@@ -68,8 +68,8 @@ export class Injector {
   }
 
   /**
-   * Carries out an action. The label of the fault names the affected nodes.
-   * @throws FaultsError if that is not possible
+   * Executes an action. The fault's label names the affected nodes.
+   * @throws FaultsError if the action cannot be executed
    */
   async run(action: Action): Promise<void> {
     const needed = neededFor(action)
@@ -135,14 +135,14 @@ export class Injector {
     }
   }
 
-  /** The nodes that should be running and whose disk was never full. If one of them is dead, it died by itself. */
+  /** The nodes that should be running and whose disk was never filled. If one of them is down, it crashed. */
   get expectedToLive(): readonly string[] {
     return this.running.filter((id) => !this.#filled.has(id))
   }
 
   /**
-   * Finds the nodes that a step refers to, at least one.
-   * @throws FaultsError if there is none
+   * Resolves a step's node reference to one or more nodes.
+   * @throws FaultsError if no node matches
    */
   async nodesOf(who: Who): Promise<readonly string[]> {
     if (who === 'all') return this.#target.nodes
@@ -175,7 +175,7 @@ export class Injector {
     what: 'kill' | 'stop' | 'start' | 'pause' | 'resume' | 'fillDisk',
     id: string,
   ): Promise<void> {
-    // A fault counts from the moment it is requested until its removal is complete.
+    // A fault lasts from when it is requested until it has been fully removed.
     switch (what) {
       case 'kill':
       case 'stop':
@@ -184,7 +184,7 @@ export class Injector {
         this.#begin(what, `${id} ${what === 'kill' ? 'killed' : 'stopped'}`, [id])
         return what === 'kill' ? this.#target.kill(id) : this.#target.stop(id)
       case 'start':
-        // A node that ended by itself is not restarted here, so that the verdict can report it.
+        // A node that exited on its own is not restarted here, so that the run can report it.
         if (!this.#down.has(id) && !this.#filled.has(id)) return
         await this.#target.start(id)
         this.#down.delete(id)

@@ -1,9 +1,9 @@
 import type { Clock } from '../../clock.ts'
 
-/** The results of all operations in one second. Latencies are of successful operations, in milliseconds. */
+/** The operations that completed in one second. Latencies cover successful operations only, in milliseconds. */
 export interface Second {
   readonly ok: number
-  /** Failed for certain. */
+  /** Definitely failed. */
   readonly failed: number
   readonly unknown: number
   /** Null if none succeeded. */
@@ -17,12 +17,12 @@ export interface Gap {
   readonly toMs: number
 }
 
-/** Shorter periods without a success are not reported, in milliseconds. */
+/** Shorter gaps are not reported. */
 const SHORTEST_GAP_MS = 250
 
 type Outcome = 'ok' | 'failed' | 'unknown'
 
-/** Counts the results of operations for every second. */
+/** Counts operation outcomes per second. */
 export class Meter {
   readonly #clock: Clock
   readonly #began: number
@@ -42,7 +42,7 @@ export class Meter {
     return this.#totals
   }
 
-  /** Call this when an operation ends. */
+  /** Records a completed operation. */
   ended(outcome: Outcome, latencyMs: number): void {
     const now = this.#advance()
     this.#current[outcome]++
@@ -53,18 +53,18 @@ export class Meter {
     this.#lastOk = now
   }
 
-  /** Call this after a deliberate pause of the load, so that it does not count as a gap. */
+  /** Call this after deliberately pausing the workload, so that the pause does not count as a gap. */
   rested(): void {
     this.#lastOk = this.#advance()
   }
 
-  /** All complete seconds. */
+  /** Statistics for every full second so far. */
   seconds(): readonly Second[] {
     this.#advance()
     return this.#seconds
   }
 
-  /** All periods without a success, including one that lasts until now. */
+  /** All periods without a successful operation, including an ongoing one. */
   gaps(): readonly Gap[] {
     const now = this.#advance()
     return now - this.#lastOk >= SHORTEST_GAP_MS
@@ -72,7 +72,7 @@ export class Meter {
       : this.#gaps
   }
 
-  /** Stores the results of all seconds that have passed. Returns the milliseconds since the start. */
+  /** Finalizes the statistics of all elapsed seconds. Returns the milliseconds since the start. */
   #advance(): number {
     const now = this.#clock.now() - this.#began
     while (this.#seconds.length < Math.floor(now / 1000)) {

@@ -5,7 +5,7 @@ import type { ChaosResult, ExpectationResult } from './result.ts'
 import type { FaultSpan } from './injector.ts'
 
 interface ReportOptions {
-  /** The checker's result, for the timelines of violations. */
+  /** The checker's result, used to draw the timelines of violations. */
   readonly check?: CheckResult<unknown, KvInput, KvOutput> | undefined
 }
 
@@ -16,7 +16,7 @@ const ROLES: readonly (readonly [role: string, label: string])[] = Object.freeze
   ['unreachable', 'unreachable'],
 ])
 
-/** Renders a run as a page without external files: the verdict, the timeline and the details. */
+/** Renders a run as a self-contained HTML page with the result, the timeline and the details. */
 export function renderChaosReport(result: ChaosResult, { check }: ReportOptions = {}): string {
   const { verdict, name, nodes, durationMs, seed, problems } = result
   const title = verdict === 'ok' ? 'ok' : `${problems.length} problem${problems.length === 1 ? '' : 's'}`
@@ -149,7 +149,7 @@ function count(value: number): string {
 const LEFT = 92
 const RIGHT = 18
 const NARROWEST = 1120
-/** Pixels for each second of a long run. The picture then scrolls. */
+/** The horizontal scale of a long run. The chart then scrolls. */
 const PIXELS_A_SECOND = 6
 const PLOT = 110
 const GAP = 34
@@ -157,7 +157,7 @@ const ROLE_ROW = 22
 const FAULT_ROW = 20
 const TOP = 10
 const AXIS = 26
-/** The shortest bar of a fault, so that it stays visible. */
+/** Keeps short faults visible. */
 const SHORTEST_BAR = 3
 
 /** All charts share this time axis. */
@@ -168,8 +168,8 @@ interface Canvas {
 }
 
 /**
- * Draws the timeline as SVG: throughput, latency, the role of each node, and the faults. Each fault is a band across
- * all charts, so that its effects are visible in each of them.
+ * Draws the timeline as SVG: throughput, latency, each node's role, and the faults. Each fault is also a band across
+ * all charts, so its effects are easy to see.
  */
 function renderCharts(result: ChaosResult): string {
   const { durationMs, seconds: perSecond, nodes, faults, healedMs } = result
@@ -219,7 +219,7 @@ function drawThroughput(canvas: Canvas, perSecond: readonly Second[], top: numbe
   }
 }
 
-/** Uses a logarithmic scale, because one second without a leader would flatten all others on a linear one. */
+/** Uses a logarithmic scale, because on a linear one a single second without a leader would flatten the rest. */
 function drawLatency(canvas: Canvas, perSecond: readonly Second[], top: number): void {
   const values = perSecond.flatMap(({ p50, p99 }) => [p50, p99]).filter((value) => value !== null)
   const lowest = 10 ** Math.floor(Math.log10(Math.max(0.1, Math.min(...values, 1))))
@@ -314,7 +314,7 @@ function drawScale(
   }
 }
 
-/** Distributes the faults over rows so that none overlap. */
+/** Assigns the faults to rows so that none overlap. */
 function lanesOf(faults: readonly FaultSpan[]): FaultSpan[][] {
   const lanes: FaultSpan[][] = []
   for (const fault of [...faults].sort((a, b) => a.fromMs - b.fromMs)) {
@@ -325,7 +325,7 @@ function lanesOf(faults: readonly FaultSpan[]): FaultSpan[][] {
   return lanes
 }
 
-/** Splits a list into runs of neighbours that have a value, each with its index. */
+/** Splits a list into runs of consecutive non-null values, each paired with its index. */
 function runsOf(values: readonly (number | null)[]): [index: number, value: number][][] {
   const runs: [number, number][][] = [[]]
   for (const [index, value] of values.entries()) {
@@ -335,7 +335,7 @@ function runsOf(values: readonly (number | null)[]): [index: number, value: numb
   return runs.filter((run) => run.length > 0)
 }
 
-/** The next higher number that is easy to halve and to read. */
+/** Rounds up to a number that is easy to read and to halve. */
 function niceCeiling(value: number): number {
   const power = 10 ** Math.floor(Math.log10(value))
   return [1, 2, 4, 6, 8, 10].map((factor) => factor * power).find((candidate) => candidate >= value)!
@@ -350,7 +350,7 @@ function round(value: number): number {
   return Math.round(value * 10) / 10
 }
 
-/** Formats a time in milliseconds for people. */
+/** Formats a duration for display. */
 function seconds(milliseconds: number): string {
   if (milliseconds < 1000) return `${Math.round(milliseconds)} ms`
   if (milliseconds < 60_000) return `${(milliseconds / 1000).toFixed(1)} s`
@@ -358,7 +358,7 @@ function seconds(milliseconds: number): string {
   return `${Math.floor(milliseconds / 60_000)} min${rest === 0 ? '' : ` ${rest} s`}`
 }
 
-/** The style of the report, for light and dark screens. */
+/** The report's stylesheet, with light and dark themes. */
 const STYLE = `
 :root {
   color-scheme: light dark;

@@ -4,13 +4,13 @@ import type { Gap, Second } from './meter.ts'
 import type { Problem } from './verdict.ts'
 import type { RoleSpan } from './watcher.ts'
 
-/** An expectation of a scenario, and the result. */
+/** The outcome of one of a scenario's expectations. */
 export interface ExpectationResult {
   readonly text: string
   readonly atMs: number
-  /** The time until it was met, or until the wait for it ended. */
+  /** How long it took to be met, or to time out. */
   readonly tookMs: number
-  /** Undefined if it was met. */
+  /** What was observed instead. Undefined if the expectation was met. */
   readonly wrong: string | undefined
 }
 
@@ -26,10 +26,10 @@ export interface ChaosResult {
   readonly healedMs: number
   readonly operations: {
     readonly ok: number
-    /** Failed for certain. */
+    /** Definitely failed. */
     readonly failed: number
     readonly unknown: number
-    /** Number of failed and unknown operations for each error code. */
+    /** Number of failed and unknown operations, by error code. */
     readonly errors: Readonly<Record<string, number>>
   }
   readonly unique: { readonly acknowledged: number; readonly unknown: number; readonly failed: number }
@@ -41,7 +41,7 @@ export interface ChaosResult {
   }
   /** Number of terms with a known leader, from the nodes' status or their logs. */
   readonly terms: number
-  /** Number of terms whose leader is in a log. 0 if the nodes log only warnings. */
+  /** Number of terms whose leader appears in a log. 0 if the nodes only log warnings. */
   readonly loggedTerms: number
   /** The hash of the final state of all nodes. Null if they did not agree. */
   readonly stateHash: string | null
@@ -51,11 +51,11 @@ export interface ChaosResult {
   /** Periods in which no operation succeeded. */
   readonly gaps: readonly Gap[]
   readonly expectations: readonly ExpectationResult[]
-  /** Number of steps that could not be carried out, for example because no node was left for them. */
+  /** Number of steps that could not be executed, for example because no suitable node was left. */
   readonly skipped: number
 }
 
-/** The result of a run with its full records, for files. */
+/** The result of a run with its full records, for saving to files. */
 export interface ChaosRecords {
   readonly result: ChaosResult
   /** The history of all operations as JSON lines, in the format of `balsa check`. */

@@ -19,12 +19,12 @@ import { Workload } from './workload.ts'
 const DEFAULT_CLIENTS = 4
 const PAUSE_MS = 15
 const OPERATION_TIMEOUT_MS = 4000
-/** Longest waits: for a leader at the start, and at the end for all nodes to return and to agree. */
+/** Timeouts for the initial leader election, and at the end for all nodes to come back and converge. */
 const START_PATIENCE_MS = 20_000
 const RETURN_PATIENCE_MS = 30_000
 const SETTLE_PATIENCE_MS = 60_000
 const READ_TIMEOUT_MS = 30_000
-/** The load continues for this long after healing, so that the report shows the recovery. */
+/** The workload continues this long after healing, so that the report shows the recovery. */
 const AFTERMATH_MS = 1500
 const POLL_MS = 25
 const KEYS_A_READ = 500
@@ -33,23 +33,23 @@ export interface ChaosOptions {
   readonly target: ChaosTarget
   readonly name: string
   readonly steps: readonly Step[]
-  /** The seed for the operations of the clients. */
+  /** Seeds the clients' operations. */
   readonly seed: number
-  /** If true, a step that cannot be carried out is a problem. Random schedules just skip it. */
+  /** If true, a step that cannot be executed is reported as a problem. Random schedules just skip it. */
   readonly strict: boolean
   readonly clients?: number
-  /** Most puts of the load are fast writes. The nodes must allow them. */
+  /** Sends most of the workload's puts as fast writes. The nodes must have them enabled. */
   readonly fast?: boolean
   /** The certificates for connections to the nodes. Default: no TLS. */
   readonly tls?: TlsOptions | undefined
-  /** A user who may read and write `chaos/`, if the cluster asks for one. */
+  /** A user with read and write permission on `chaos/`, if the cluster requires authentication. */
   readonly login?: Login | undefined
-  /** Ends the schedule early. Healing and judging still follow. */
+  /** Stops the schedule early. The cluster is still healed and verified. */
   readonly signal?: AbortSignal
   readonly onEvent?: (event: ChaosEvent) => void
 }
 
-/** An event to show while the run lasts. */
+/** A progress event emitted during the run. */
 export interface ChaosEvent {
   readonly atMs: number
   readonly kind: 'step' | 'skipped' | 'met' | 'not-met' | 'phase'
@@ -62,21 +62,21 @@ export interface Snapshot {
   readonly nodes: readonly NodeView[]
   readonly leader: string | undefined
   readonly operations: Readonly<Record<'ok' | 'failed' | 'unknown', number>>
-  /** Number of successful operations in the last complete second. */
+  /** Number of successful operations in the last full second. */
   readonly perSecond: number
   readonly faults: readonly string[]
 }
 
 /**
- * Runs a workload against a cluster, carries out the steps, removes all faults and then judges the cluster. It checks
- * that the history is linearizable, that every acknowledged write exists and was applied once, that all nodes have the
- * same state, that no term had two leaders, that no node ended by itself, and that all expectations were met.
+ * Runs a workload against a cluster, executes the steps, removes all faults and then verifies the outcome. It checks
+ * that the history is linearizable, that every acknowledged write exists and was applied once, that all nodes have
+ * the same state, that no term had two leaders, that no node exited unexpectedly, and that all expectations were met.
  */
 export class ChaosRun {
   readonly #options: ChaosOptions
   readonly #clock: Clock
   readonly #began: number
-  /** The start in milliseconds since 1970, to compare with the logs. */
+  /** The start as a Unix time in milliseconds, for comparing with log timestamps. */
   readonly #beganMs = Date.now()
   readonly #meter: Meter
   readonly #watcher: Watcher
@@ -85,7 +85,7 @@ export class ChaosRun {
   readonly #expectations: ExpectationResult[] = []
   #skipped = 0
 
-  /** Starts to watch the nodes. Call `run` once afterwards. */
+  /** Starts polling the nodes. Call `run` once afterward. */
   constructor(options: ChaosOptions) {
     this.#options = options
     const { target, tls } = options
@@ -110,9 +110,8 @@ export class ChaosRun {
   }
 
   /**
-   * @throws FaultsError if the cluster has no leader at the start, or does not allow fast writes that are wanted, or if
-   * the
-   *   target does not allow faults
+   * @throws FaultsError if the cluster has no leader at the start, if fast writes are requested but not enabled, or
+   *   if the target does not allow faults
    */
   async run(): Promise<ChaosRecords> {
     const { target, seed, tls, login, clients: count = DEFAULT_CLIENTS, fast = false } = this.#options
@@ -147,7 +146,7 @@ export class ChaosRun {
       const healedMs = this.#now()
       await pause(this.#clock, AFTERMATH_MS)
       await workload.stop()
-      // The gaps are taken now, because there is no load from here on.
+      // Capture the gaps now, because there is no load from here on.
       const gaps = this.#meter.gaps()
       return await this.#judge(workload, own, { healedMs, gaps })
     } finally {
@@ -184,7 +183,7 @@ export class ChaosRun {
     }
   }
 
-  /** Removes all faults, checks whether a node ended by itself, and then starts all nodes. */
+  /** Removes all faults, checks whether any node exited unexpectedly, and then starts all nodes. */
   async #heal(): Promise<void> {
     this.#event('phase', 'healing: restoring links, resuming paused nodes, restarting stopped ones')
     const { target } = this.#options
@@ -202,7 +201,7 @@ export class ChaosRun {
       })
     }
     await this.#injector.run({ do: 'start', node: 'all' })
-    // Also starts the nodes that are down for an unknown reason.
+    // Also start nodes that are down for an unknown reason.
     await Promise.all(target.nodes.map((id) => target.start(id)))
   }
 
@@ -230,7 +229,7 @@ export class ChaosRun {
     const leaders = await this.#leaders()
     const judged = judge({
       history: history.events,
-      // If nothing could be read, there is nothing to compare. That is already reported as a problem.
+      // If the read failed, there is nothing to compare. The failure has already been reported as a problem.
       unique: versions === undefined ? { acknowledged: [], unknown: [], failed: [] } : unique,
       versions: versions ?? new Map(),
       leaders: leaders.all,
@@ -271,7 +270,7 @@ export class ChaosRun {
     return { result, historyText: history.toText(), check: judged.check }
   }
 
-  /** The leaders of each term: from the status, which can miss short terms, and from the logs, which cannot. */
+  /** The leaders of each term, from status polls (which can miss short terms) and from the logs (which cannot). */
   async #leaders(): Promise<{ all: Map<number, ReadonlySet<string>>; logged: number }> {
     const { target } = this.#options
     const all = new Map(this.#watcher.leaders)
@@ -285,7 +284,7 @@ export class ChaosRun {
     return { all, logged: logged.size }
   }
 
-  /** Returns an empty text if the log cannot be read. That is not counted as a problem. */
+  /** Returns an empty string if the log cannot be read, which does not count as a problem. */
   async #logOf(id: string): Promise<string> {
     try {
       return await this.#options.target.log(id, this.#beganMs)
@@ -321,7 +320,7 @@ export class ChaosRun {
   }
 }
 
-/** Throws FaultsError if the leader treats a fast write like any other. */
+/** Throws a FaultsError if the leader handles a fast write as a regular one. */
 async function assertFast(client: BalsaClient, key: string): Promise<void> {
   await client.put(key, '', { fast: true })
   const { nodes } = await client.status()
@@ -329,7 +328,7 @@ async function assertFast(client: BalsaClient, key: string): Promise<void> {
     throw new FaultsError('fast writes are not enabled: start all nodes with --write-mode nilext')
 }
 
-/** The errors that mean "no service". Errors that are the caller's mistake are not among them. */
+/** Error codes that mean the cluster is unavailable, as opposed to a mistake by the caller. */
 const NO_SERVICE: ReadonlySet<ErrorCode> = new Set([
   'UNAVAILABLE',
   'NOT_LEADER',
@@ -343,7 +342,7 @@ interface ExpectationWorld {
   readonly watcher: Watcher
   readonly workload: Workload
   readonly meter: Meter
-  /** A client of its own, because those of the workload are busy. */
+  /** A dedicated client, because the workload's clients are busy. */
   readonly client: BalsaClient
   /** A key that only the expectations use. */
   readonly key: string
@@ -360,7 +359,7 @@ class Expectations {
     this.#world = world
   }
 
-  /** Resolves to undefined if the expectation is met, else to a text that says what was found. */
+  /** Resolves to undefined if the expectation is met, or else to a description of what was observed. */
   async meet(step: Expectation): Promise<string | undefined> {
     const { clock, injector, meter, watcher, workload } = this.#world
     switch (step.expect) {
@@ -378,7 +377,7 @@ class Expectations {
         })
       }
       case 'agreement':
-        // Writes must rest meanwhile, else two nodes are never seen at the same entry.
+        // Pause the writes, or two nodes would never be observed at the same entry.
         return workload.rest(() =>
           untilRight(clock, step.withinMs, () => agreement(watcher.views, injector.running)),
         )
@@ -436,7 +435,10 @@ class Expectations {
   }
 }
 
-/** Resolves to undefined if the call failed for lack of service, else to a text that says what happened. */
+/**
+ * Resolves to undefined if the call failed because the cluster is unavailable, or else to a description of what
+ * happened.
+ */
 async function told(what: string, call: Promise<unknown>): Promise<string | undefined> {
   try {
     await call
@@ -448,8 +450,8 @@ async function told(what: string, call: Promise<unknown>): Promise<string | unde
 }
 
 /**
- * Checks that these nodes have applied their whole logs, up to the same entry, and have the same state. Returns
- * undefined if so, else a text that says what differs. States are compared only at the same entry.
+ * Checks that these nodes have applied their entire logs, up to the same entry, and have the same state. Returns
+ * undefined if so, or else a description of the difference. States are only compared at the same entry.
  */
 export function agreement(views: readonly NodeView[], ids: readonly string[]): string | undefined {
   const nodes = views.filter(({ id }) => ids.includes(id))
@@ -472,8 +474,8 @@ export function agreement(views: readonly NodeView[], ids: readonly string[]): s
 }
 
 /**
- * Finds in a node's log the terms in which it was the leader. The log has JSON lines; other lines are skipped.
- * @param sinceMs ignores earlier lines, which may come from an older cluster in the same place; milliseconds since 1970
+ * Returns the terms in which a node was leader, according to its log. Lines that are not JSON are skipped.
+ * @param sinceMs Unix time in milliseconds. Earlier lines are ignored, because they may come from a previous cluster.
  */
 export function loggedTerms(log: string, sinceMs: number): Set<number> {
   const terms = new Set<number>()
@@ -486,7 +488,7 @@ export function loggedTerms(log: string, sinceMs: number): Set<number> {
   return terms
 }
 
-/** Returns an empty object for a line that is not JSON, such as one cut off when the node was killed. */
+/** Returns an empty object for a line that is not JSON, such as one truncated when the node was killed. */
 function parsed(line: string): { time?: unknown; role?: unknown; term?: unknown } {
   try {
     return JSON.parse(line) as object

@@ -4,12 +4,12 @@ import { FaultsError } from './faults-error.ts'
 import { checkSlowness } from './relay/link-faults.ts'
 import type { Action, Expectation, Step } from './steps.ts'
 
-/** A schedule from a file, with expectations. */
+/** A schedule with expectations, loaded from a file. */
 export interface Scenario {
   readonly name: string
-  /** A description for people. */
+  /** A human-readable description. */
   readonly about: string
-  /** The lowest number of nodes that it needs. */
+  /** The minimum number of nodes required. */
   readonly nodes: number
   readonly steps: readonly Step[]
 }
@@ -40,8 +40,8 @@ const LONGEST_MS = 3_600_000
 const WORDS: ReadonlySet<string> = new Set(['leader', 'follower', 'all'])
 
 /**
- * Reads a scenario file. Its format is in docs/chaos.md. The names of nodes are checked only when it runs.
- * @throws FaultsError that names the step and its mistake
+ * Parses a scenario file, whose format is described in docs/chaos.md. Node names are not checked until it runs.
+ * @throws FaultsError naming the invalid step and what is wrong with it
  */
 export function parseScenario(text: string): Scenario {
   let content: unknown

@@ -4,28 +4,28 @@ import type { FaultKind } from './target.ts'
 
 export interface ScheduleOptions {
   readonly seed: number
-  /** The ids of the nodes. */
+  /** The node IDs. */
   readonly nodes: readonly string[]
   readonly kinds: readonly FaultKind[]
   /** The approximate duration in milliseconds. */
   readonly durationMs: number
 }
 
-/** The steps that begin a fault, and those that end it. */
+/** The steps that inject a fault, and those that remove it. */
 interface Fault {
   readonly begin: readonly Action[]
   readonly end: readonly Action[]
 }
 
-/** Lower and upper bounds, in milliseconds: the length of a fault, and of the pause before the next one. */
+/** Minimum and maximum duration of a fault, and of the quiet period before the next one. */
 const FAULT_MS = [800, 5000] as const
 const CALM_MS = [500, 3000] as const
-/** The percentage of faults during which a second one begins. */
+/** The percentage of faults that overlap with a second one. */
 const ON_TOP_PERCENT = 35
 
 /**
- * Makes a random schedule of faults. Each fault ends after a while, and some overlap with another one. The same seed
- * gives the same steps. Only steps that name `leader` depend on the cluster's state.
+ * Generates a random schedule of faults. Every fault is removed after a while, and some overlap. The same seed
+ * produces the same steps. Only steps that target `leader` depend on the cluster's state.
  */
 export function randomSchedule({ seed, nodes, kinds, durationMs }: ScheduleOptions): Step[] {
   const dice = new Dice(seed)
@@ -79,7 +79,7 @@ function drawFault(dice: Dice, nodes: readonly string[], kinds: readonly FaultKi
   }
 }
 
-/** Ends one node, several or all of them, or one node several times in a row. */
+/** Kills or stops one node, several, all of them, or one node several times in a row. */
 function drawEnds(
   dice: Dice,
   nodes: readonly string[],
@@ -97,7 +97,7 @@ function drawEnds(
     }
   }
   if (what < 9) return { begin: [{ do: kind, node: 'all' }], end: [{ do: 'start', node: 'all' }] }
-  // Ends the node again at any moment of its start.
+  // Take the node down again at an arbitrary point during its startup.
   const again = [
     { do: 'start', node: name },
     { do: kind, node: name },

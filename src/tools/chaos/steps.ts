@@ -1,17 +1,17 @@
 import type { FaultKind, Slowness } from './target.ts'
 
 /**
- * Refers to a node: by its id; by a name that an earlier step gave with `as`; or as `leader` or `follower` (the first
- * one that is running) at the time of the step. `all` means all nodes.
+ * A node reference: a node ID, a name that an earlier step defined with `as`, `leader`, `follower` (the first running
+ * one), or `all`. Roles are resolved when the step runs.
  */
 export type Who = string
 
-/** A step that begins or ends a fault, or names a node. */
+/** A step that injects or removes a fault, or names a node. */
 export type Action =
   | { readonly do: 'kill' | 'stop' | 'start' | 'pause' | 'resume'; readonly node: Who; readonly as?: string }
   /** Cuts one direction of a link: data is dropped, or held back until `heal`. */
   | { readonly do: 'cut'; readonly from: Who; readonly to: Who }
-  /** Cuts a node off from all others: only what it sends (`out`), only what it receives (`in`), or both. */
+  /** Isolates a node from all others: outbound traffic only (`out`), inbound only (`in`), or both. */
   | {
       readonly do: 'isolate'
       readonly node: Who
@@ -22,24 +22,24 @@ export type Action =
   | { readonly do: 'split'; readonly nodes: readonly Who[] }
   | ({ readonly do: 'slow'; readonly node: Who } & Slowness)
   | { readonly do: 'fillDisk'; readonly node: Who; readonly as?: string }
-  /** Removes cuts, slowness and full disks. */
+  /** Removes cuts, slowdowns and full disks. */
   | { readonly do: 'heal' }
-  /** Gives a node a name and stores the current term. */
+  /** Names a node and records the current term. */
   | { readonly do: 'remember'; readonly node: Who; readonly as: string }
 
 /** A condition that must hold at this point of a scenario. */
 export type Expectation =
   /** A put and a get succeed within this time. */
   | { readonly expect: 'service'; readonly withinMs: number }
-  /** A put and a get with this time-out both fail, with errors that say why. */
+  /** A put and a get with this timeout both fail, with errors that indicate the cluster is unavailable. */
   | { readonly expect: 'no-service'; readonly forMs: number }
-  /** There is a leader that a majority follows. The given fields of `is`, `not` and `termOf` must hold, too. */
+  /** A majority follows one leader. `is`, `not` and `termOf` must also hold, if set. */
   | {
       readonly expect: 'leader'
       readonly withinMs: number
       readonly is?: Who
       readonly not?: Who
-      /** The term is still the one that was stored with this name. */
+      /** The term is still the one recorded under this name. */
       readonly termOf?: string
     }
   | {
@@ -50,13 +50,13 @@ export type Expectation =
     }
   /** All nodes that should be running have applied the same entries and have the same state. */
   | { readonly expect: 'agreement'; readonly withinMs: number }
-  /** No operation of the workload has failed since the last such step, or since the start. */
+  /** No workload operation has failed since the previous `no-failures` step, or since the start. */
   | { readonly expect: 'no-failures' }
 
-/** A step of a schedule. Steps run one after the other. */
+/** A step in a schedule. Steps run sequentially. */
 export type Step = Action | Expectation | { readonly waitMs: number }
 
-/** The kind of fault that a target must support for this action. Undefined if it needs none. */
+/** The kind of fault that a target must support to run this action, if any. */
 export function neededFor(action: Action): FaultKind | undefined {
   switch (action.do) {
     case 'kill':
@@ -80,7 +80,7 @@ export function neededFor(action: Action): FaultKind | undefined {
 
 /**
  * Describes a step in a few words, such as `kill the leader`.
- * @param nodeOf finds the node for a name that an earlier step gave. Returns the name itself if it is not known
+ * @param nodeOf resolves a name defined by an earlier step to its node, or returns the name itself if it is unknown
  */
 export function describeStep(step: Step, nodeOf: (name: string) => string = (name) => name): string {
   if ('waitMs' in step) return `wait ${seconds(step.waitMs)}`
@@ -116,7 +116,7 @@ function describeAction(action: Action, named: (who: Who) => string): string {
   }
 }
 
-/** Such as `20 ms, 10 % lost, 5 Mbit/s`. */
+/** For example, `20 ms, 10% loss, 5 Mbit/s`. */
 export function describeSlowness({ delayMs, lossRate, mbitPerSecond }: Slowness): string {
   const loss = lossRate > 0 ? `, ${Math.round(lossRate * 100)}% loss` : ''
   const width = mbitPerSecond === undefined ? '' : `, ${mbitPerSecond} Mbit/s`

@@ -1,43 +1,43 @@
-/** All kinds of faults, by their names on the command line and in scenario files. */
+/** All fault kinds, as named on the command line and in scenario files. */
 export const FAULT_KINDS = Object.freeze(['kill', 'stop', 'pause', 'cut', 'slow', 'disk'] as const)
 
-/** A kind of fault. `kill` and `stop` end with a start, `pause` ends with a resume, the others end with a heal. */
+/** A kind of fault. `start` undoes `kill` and `stop`, `resume` undoes `pause`, and `heal` undoes the others. */
 export type FaultKind = (typeof FAULT_KINDS)[number]
 
-/** Limits for a node's links to all others, in both directions. */
+/** Degrades a node's links to all other nodes, in both directions. */
 export interface Slowness {
-  /** Extra delay of every packet, in milliseconds. */
+  /** Delay added to every packet, in milliseconds. */
   readonly delayMs: number
-  /** The share of packets that are lost, in [0, 1). TCP sends them again later. */
+  /** The fraction of packets lost, in [0, 1). TCP retransmits them. */
   readonly lossRate: number
   /**
-   * The bandwidth in Mbit/s between this node and each other one, in each direction. All connections between two nodes
-   * share it. No limit if absent.
+   * The bandwidth in Mbit/s between this node and each peer, in each direction, shared by all connections between the
+   * two. Unlimited if omitted.
    */
   readonly mbitPerSecond?: number
 }
 
 /**
- * A cluster into which faults are injected. Nodes are named by their ids (n1, n2, …).
+ * A cluster to inject faults into. Nodes are identified by ID (n1, n2, …).
  *
- * Every method resolves once its effect is complete, and rejects if it fails or is not in `supports`. A call without an
- * effect, such as killing a dead node or starting a running one, is no error.
+ * Every method resolves once it has taken full effect, and rejects if it fails or is not in `supports`. A call that
+ * has no effect, such as killing a dead node or starting a running one, is not an error.
  */
 export interface ChaosTarget {
-  /** The ids, sorted. */
+  /** The node IDs, sorted. */
   readonly nodes: readonly string[]
-  /** For each node id, the client address (`host:port`) that can be reached from here. */
+  /** Maps each node ID to a client address (`host:port`) that is reachable from here. */
   readonly endpoints: ReadonlyMap<string, string>
   readonly supports: ReadonlySet<FaultKind>
-  /** Ends a node at once with SIGKILL, even if it is paused. Resolves when its process is gone. */
+  /** Kills a node with SIGKILL, even if it is paused. Resolves once the process has exited. */
   kill(id: string): Promise<void>
-  /** Ends a node with SIGTERM, as an operator would. Resumes it first if it is paused. Resolves when it is gone. */
+  /** Stops a node with SIGTERM, as an operator would, resuming it first if paused. Resolves once it has exited. */
   stop(id: string): Promise<void>
-  /** Starts a node that was killed or stopped, or that ended by itself. Resolves when its process is running. */
+  /** Starts a node that was killed or stopped, or that exited on its own. Resolves once its process is running. */
   start(id: string): Promise<void>
-  /** Freezes a node's process. Its connections stay open, but it does not answer. */
+  /** Freezes a node's process. Its connections stay open, but it does not respond. */
   pause(id: string): Promise<void>
-  /** Lets a paused node continue. */
+  /** Resumes a paused node. */
   resume(id: string): Promise<void>
   /** Blocks everything that `from` sends to `to`. The other direction and clients are not affected. */
   cut(from: string, to: string): Promise<void>
@@ -45,10 +45,10 @@ export interface ChaosTarget {
   slow(id: string, how: Slowness): Promise<void>
   /** Fills the disk that holds a node's data, until `heal`. */
   fillDisk(id: string): Promise<void>
-  /** Reads a node's log from this time on (milliseconds since 1970). It may contain earlier lines, too. */
+  /** Reads a node's log since this Unix time in milliseconds. The result may also include earlier lines. */
   log(id: string, sinceMs: number): Promise<string>
   /** Removes all link and disk faults (cut, slow, fillDisk). Does not start or resume nodes. */
   heal(): Promise<void>
-  /** Heals the cluster and releases the target's resources. Nodes stay as they are. */
+  /** Heals the cluster and releases the target's resources. Nodes are left as they are. */
   [Symbol.asyncDispose](): Promise<void>
 }

@@ -11,7 +11,7 @@ import {
 } from '../check/index.ts'
 import type { UniqueWrites } from './workload.ts'
 
-/** All kinds of problems, in the order in which they are reported. */
+/** All kinds of problems, in reporting order. */
 export type ProblemKind =
   | 'not-linearizable'
   | 'undecided'
@@ -25,7 +25,7 @@ export type ProblemKind =
   | 'expectation'
   | 'step'
 
-/** A violation of what the cluster guarantees. */
+/** A violation of one of the cluster's guarantees. */
 export interface Problem {
   readonly kind: ProblemKind
   readonly text: string
@@ -38,30 +38,30 @@ export interface FinalNode {
   readonly stateHash: string
 }
 
-/** Everything that is needed to judge a run. */
+/** Everything needed to verify a run. */
 export interface Evidence {
-  /** The operations of the clients with their results. */
+  /** The clients' operations and their results. */
   readonly history: readonly HistoryEvent[]
   readonly unique: UniqueWrites
-  /** The final versions of the unique keys. Missing keys are left out. */
+  /** The final versions of the unique keys. Missing keys are omitted. */
   readonly versions: ReadonlyMap<string, number>
   /** The known leaders of each term. */
   readonly leaders: ReadonlyMap<number, ReadonlySet<string>>
   readonly replicas: readonly FinalNode[]
 }
 
-/** The verdict on a run. */
+/** The outcome of verifying a run. */
 export interface Judgement {
-  /** Empty if no guarantee was broken. */
+  /** Empty if no guarantee was violated. */
   readonly problems: readonly Problem[]
-  /** Undefined if the history is not valid, which is a problem, too. */
+  /** Undefined if the history is invalid, which is itself reported as a problem. */
   readonly check: CheckResult<unknown, KvInput, KvOutput> | undefined
 }
 
-/** The checker's default limit of steps. An undecided history counts as a problem. */
+/** The checker's default step limit. An undecided history counts as a problem. */
 const MAX_STEPS = 20_000_000
 
-/** Judges a run. It is a pure function, so that tests can show that it finds every kind of problem. */
+/** Verifies a run. This is a pure function, so tests can show that it detects every kind of problem. */
 export function judge(evidence: Evidence, options: { readonly maxSteps?: number } = {}): Judgement {
   const { problems, result } = judgeHistory(evidence.history, options.maxSteps ?? MAX_STEPS)
   return {

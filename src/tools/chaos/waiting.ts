@@ -1,6 +1,6 @@
 import type { Clock } from '../../clock.ts'
 
-/** Resolves after this time, or when the signal is given. */
+/** Resolves after the given time, or when the signal is aborted. */
 export function pause(clock: Clock, milliseconds: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     const timer = clock.after(milliseconds, end)
@@ -13,7 +13,7 @@ export function pause(clock: Clock, milliseconds: number, signal?: AbortSignal):
   })
 }
 
-/** Repeats `look` until it finds nothing wrong or the time is over. Resolves to its last answer. */
+/** Polls `check` until it reports no problem or the timeout expires. Resolves to its last result. */
 export async function untilRight(
   clock: Clock,
   withinMs: number,

@@ -2,25 +2,25 @@ import type { Connector } from '../../client/runtime.ts'
 import type { Clock } from '../../clock.ts'
 import { pause } from './waiting.ts'
 
-/** The pause between two status requests to a node, and the time limit of a request, in milliseconds. */
+/** The delay between status requests to a node, and the timeout of each request. */
 const PAUSE_MS = 100
 const PATIENCE_MS = 700
 
 /** The last known status of a node. */
 export interface NodeView {
   readonly id: string
-  /** `leader`, `follower`, `candidate`, `preCandidate`, or `unreachable` if it did not answer. */
+  /** `leader`, `follower`, `candidate`, `preCandidate`, or `unreachable` if it did not respond. */
   readonly role: string
-  /** 0 if it did not answer. */
+  /** 0 if the node is unreachable. */
   readonly term: number
-  /** The id of the leader that it knows. Empty if it knows none. */
+  /** The ID of the leader according to this node. Empty if unknown. */
   readonly leader: string
   readonly lastApplied: number
   readonly lastIndex: number
   readonly stateHash: string
 }
 
-/** The period in which a node had a role, in milliseconds since the start of the run. */
+/** The interval during which a node had a role, in milliseconds since the start of the run. */
 export interface RoleSpan {
   readonly id: string
   readonly role: string
@@ -30,15 +30,15 @@ export interface RoleSpan {
 }
 
 interface WatcherOptions {
-  /** The client address of each node id. */
+  /** Maps each node ID to its client address. */
   readonly endpoints: ReadonlyMap<string, string>
   readonly connector: Pick<Connector, 'status'>
   readonly clock: Clock
 }
 
 /**
- * Asks every node for its status during the whole run, each independently, so that a silent node does not delay the
- * others. It records every leader that it sees for every term.
+ * Polls every node's status throughout the run. Nodes are polled independently, so an unresponsive one does not delay
+ * the others. Records every leader seen in every term.
  */
 export class Watcher {
   readonly #options: WatcherOptions
@@ -50,7 +50,7 @@ export class Watcher {
   readonly #loops: Promise<void>[]
   #stopping = false
 
-  /** Starts watching at once. */
+  /** Starts polling immediately. */
   constructor(options: WatcherOptions) {
     this.#options = options
     this.#began = options.clock.now()
@@ -72,7 +72,7 @@ export class Watcher {
     return this.#leaders
   }
 
-  /** The leader of the newest term, if a majority follows it. */
+  /** The leader of the latest term, if a majority follows it. */
   leader(): NodeView | undefined {
     const term = Math.max(...this.views.map((view) => view.term))
     const leader = this.views.find((view) => view.role === 'leader' && view.term === term)
@@ -80,7 +80,7 @@ export class Watcher {
     return leader !== undefined && followers.length > this.views.length / 2 ? leader : undefined
   }
 
-  /** The roles of all nodes until now, ordered by their end. */
+  /** The role history of all nodes so far, ordered by end time. */
   spans(): RoleSpan[] {
     const toMs = this.#now()
     const open = this.views.map(({ id, role, term }) => {

@@ -7,53 +7,53 @@ import type { Dice } from './dice.ts'
 import type { Meter } from './meter.ts'
 import { pause } from './waiting.ts'
 
-/** Number of keys in use at a time. Few, so that the clients conflict. */
+/** Number of keys in use at a time. Kept small so that clients conflict. */
 const KEYS_AT_A_TIME = 4
-/** A key is replaced after this many operations, because checking time grows faster than a key's history. */
+/** A key is retired after this many operations, because checking time grows superlinearly with a key's history. */
 const OPERATIONS_PER_KEY = 150
 
 interface WorkloadOptions {
   readonly clients: readonly BalsaClient[]
-  /** The prefix of all keys. It must be new, so that no key exists at the start. */
+  /** The prefix of all keys. Must be unused, so that no key exists at the start. */
   readonly prefix: string
   readonly dice: Dice
   readonly clock: Clock
   readonly meter: Meter
-  /** The pause of each process between two operations, in milliseconds. */
+  /** How long each process sleeps between operations. */
   readonly pauseMs: number
-  /** Most puts are fast writes. */
+  /** Sends most puts as fast writes. */
   readonly fast: boolean
 }
 
-/** Writes that were each made once, each to its own key. */
+/** Keys that were each written exactly once, by outcome. */
 export interface UniqueWrites {
   readonly acknowledged: readonly string[]
-  /** Failed, but may have happened. */
+  /** Returned an error, but may have been applied. */
   readonly unknown: readonly string[]
-  /** Failed for certain. */
+  /** Definitely failed. */
   readonly failed: readonly string[]
 }
 
 type Answer = Omit<HistoryEvent, 'process' | 'type' | 'time' | 'op'>
 
 /**
- * The load on the cluster during the faults. Each client runs two processes. One puts, reads, deletes and swaps a few
- * keys that all clients share, and its history is recorded for the checker. The other puts new keys, each once. At the
- * end each acknowledged key must exist with version 1.
+ * The load on the cluster while faults are injected. Each client runs two processes. One runs put, get, delete and
+ * cas on a few keys shared by all clients, and its history is recorded for the checker. The other puts each new key
+ * once. At the end, every acknowledged key must exist with version 1.
  */
 export class Workload {
   readonly #options: WorkloadOptions
   readonly #recorder: HistoryRecorder
   readonly #processes: Promise<void>[]
   readonly #unique = { acknowledged: [] as string[], unknown: [] as string[], failed: [] as string[] }
-  /** Number of errors for each error code. */
+  /** Number of errors, by error code. */
   readonly #errors = new Map<string, number>()
   #asked = 0
   #stopping = false
   #resting: Promise<void> | undefined
   #busy = 0
 
-  /** Starts the load at once. */
+  /** Starts the workload immediately. */
   constructor(options: WorkloadOptions) {
     this.#options = options
     this.#recorder = new HistoryRecorder(options.clock)
@@ -75,7 +75,7 @@ export class Workload {
     return this.#errors
   }
 
-  /** Pauses the load while `work` runs. */
+  /** Pauses the workload while `work` runs. */
   async rest<T>(work: () => Promise<T>): Promise<T> {
     let done = () => {}
     this.#resting = new Promise<void>((resolve) => (done = resolve))
@@ -89,7 +89,7 @@ export class Workload {
     }
   }
 
-  /** Starts no more operations and waits for the running ones. */
+  /** Stops issuing operations and waits for those in flight. */
   async stop(): Promise<void> {
     this.#stopping = true
     await Promise.all(this.#processes)
@@ -127,7 +127,9 @@ export class Workload {
     else this.#recorder.fail(process, error.code)
   }
 
-  /** Resolves to the error if the operation failed. Rethrows anything that is no BalsaError, because it is a bug. */
+  /**
+   * Resolves to the error if the operation failed. Rethrows anything other than a BalsaError, because that is a bug.
+   */
   async #measured(run: () => Promise<unknown>): Promise<BalsaError | undefined> {
     const { clock, meter } = this.#options
     const began = clock.now()
@@ -161,7 +163,7 @@ function draw(
   }
   if (what < 7) return [{ op: 'put', key, value }, () => put(client, key, value, fast && what > 4)]
   if (what < 8) return [{ op: 'delete', key }, () => client.delete(key)]
-  // Expects either no key, as after a delete, or an older value, which another client may have just replaced.
+  // Expect either no key, as after a delete, or an earlier value, which another client may have just replaced.
   const expected =
     dice.below(2) === 0 ? { absent: true as const } : { value: `${Number(value) - 1 - dice.below(8)}` }
   const swap = async () => {
@@ -171,7 +173,7 @@ function draw(
   return [{ op: 'cas', key, expected, value }, swap]
 }
 
-/** A fast write has no revision. */
+/** A fast write returns no revision. */
 async function put(client: BalsaClient, key: string, value: string, fast: boolean): Promise<Answer> {
   if (!fast) return client.put(key, value)
   await client.put(key, value, { fast })

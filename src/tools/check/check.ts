@@ -4,34 +4,35 @@ import { findWindow, shrink, type StepBudget } from './shrink.ts'
 import type { CheckResult, Model, Operation, Violation, Window } from './types.ts'
 
 export interface CheckOptions {
-  /** Steps until the check gives up, over all keys. Some more may go into making windows small. Default: 5 million. */
+  /** Maximum number of search steps across all keys. Shrinking windows may take some more. Default: 5 million. */
   readonly maxSteps?: number
 }
 
-/** At worst this takes some seconds and a few hundred megabytes. */
+/** At worst, this takes a few seconds and a few hundred megabytes. */
 const DEFAULT_MAX_STEPS = 5_000_000
 
-/** The steps for making all windows of a history small. Windows that are left then are shown as they are. */
+/** The step budget for shrinking all windows of a history. Once it runs out, windows are shown as they are. */
 const MOST_SHRINKING_STEPS = 1_000_000
 
-/** A key that has taken this many steps is hard. Then searching for a window with a violation may be faster. */
+/** A key that has taken this many steps is hard: searching for a window with a violation may be faster. */
 const HARD_FROM = 200_000
 
 const STEPS_FOR_A_WINDOW = 500_000
 
-/** Each key gets this many steps before the next one has its turn. */
+/** Keys are searched round-robin, this many steps at a time. */
 const STEPS_A_TURN = 20_000
 
 /**
- * Checks whether a history is linearizable (Herlihy and Wing, 1990): whether each operation can have happened at one
- * moment between its call and its return, so that the answers are those of the model.
+ * Checks whether a history is linearizable (Herlihy and Wing, 1990): whether each operation could have taken effect
+ * atomically between its call and its return, with the results that the model specifies.
  *
- * Each key is checked by itself. That is enough, because a history is linearizable if and only if it is for every
- * object (Herlihy and Wing's locality; P-compositionality in Horn and Kroening, "Faster linearizability checking
- * via P-compositionality", 2015). The keys take turns, so that one hard key leaves steps for the others.
+ * Each key is checked separately. That is sufficient, because a history is linearizable if and only if it is
+ * linearizable for every object (Herlihy and Wing's locality; P-compositionality in Horn and Kroening, "Faster
+ * linearizability checking via P-compositionality", 2015). The keys take turns, so one hard key cannot starve the
+ * others.
  *
- * @param history in any order. Reads of unknown outcome take no part.
- * @returns the verdict and, for each key that has no legal order, a smallest window that shows why
+ * @param history the operations, in any order. Reads with an unknown outcome are ignored.
+ * @returns the verdict and, for each key that has no legal order, a minimal window that shows why
  */
 export function check<State, Input, Output>(
   history: readonly Operation<Input, Output>[],
@@ -47,7 +48,7 @@ export function check<State, Input, Output>(
     return { key, window, explanation, history: sorted(byKey.get(key)!), order, blocked }
   })
   for (const { operations, explanation } of model.checkWhole?.(history) ?? []) {
-    // Such a key already has a better explanation.
+    // These keys already have a better explanation.
     if (operations.every((operation) => failed.some(({ key }) => key === operation.key))) continue
     const keys = [...new Set(operations.map(({ key }) => key))]
     const window = wholeWindow(operations)
@@ -71,14 +72,14 @@ export function check<State, Input, Output>(
   }
 }
 
-/** A key without a legal order, and how far the search came. */
+/** A key with no legal order, and how far the search got. */
 interface Failed<Input, Output> {
   readonly key: string
   readonly order: readonly Operation<Input, Output>[]
   readonly blocked: Operation<Input, Output>
-  /** The return by which no legal order was left. */
+  /** The time of the return by which no legal order remained. */
   readonly furthest: number
-  /** The window that showed it, if it was not the search. */
+  /** The window that revealed the violation, if the full search did not. */
   readonly found?: Window<Input, Output>
 }
 

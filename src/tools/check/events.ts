@@ -1,15 +1,15 @@
 import type { KvEntry, KvExpectation } from './models/kv.ts'
 import type { Operation } from './types.ts'
 
-/** The types of events: an operation is called, answered, certainly not executed, or has an unknown outcome. */
+/** An operation is invoked, completes, definitely fails, or has an unknown outcome. */
 export type EventType = 'invoke' | 'ok' | 'fail' | 'info'
 
-/** One line of a history. `docs/checking.md` says which operation has which fields. */
+/** One line of a history. `docs/checking.md` lists the fields of each operation. */
 export interface HistoryEvent {
-  /** The process that called. It runs one operation at a time. */
+  /** The calling process. It runs one operation at a time. */
   readonly process: number | string
   readonly type: EventType
-  /** Milliseconds since some fixed moment. Only for display: the order of the lines is the order of the events. */
+  /** Milliseconds since an arbitrary origin. For display only: line order determines the order of events. */
   readonly time?: number
   /** Required for an `invoke`, optional for other types. */
   readonly op?: string
@@ -22,19 +22,19 @@ export interface HistoryEvent {
   readonly pairs?: readonly (readonly [key: string, value: unknown])[]
   readonly revision?: number
   readonly entry?: KvEntry | null
-  /** For a get of several keys: one entry for each. */
+  /** For a get of several keys: one entry per key. */
   readonly entries?: readonly (KvEntry | null)[]
   readonly deleted?: boolean
   readonly succeeded?: boolean
   readonly current?: KvEntry | null
-  /** The reason of a failure, for people. */
+  /** A human-readable reason for the failure. */
   readonly error?: string
 }
 
-/** The key of operations without one. A history of a single object needs no keys. */
+/** The key used for operations that have none. A history of a single object needs no keys. */
 const ONLY_KEY = 'the register'
 
-/** An invalid history. The message says what is wrong and, if it was read from text, in which line. */
+/** An invalid history. The message says what is wrong and, if it was parsed from text, on which line. */
 export class HistoryError extends Error {
   override readonly name = 'HistoryError'
 }
@@ -47,7 +47,7 @@ interface Part {
 
 type Answer = Readonly<Record<string, unknown>>
 
-/** Turns the fields of an operation into the input and the output that the models take, for each key. */
+/** Converts an operation's event fields into the per-key input and output that the models take. */
 interface Translation {
   parts(event: HistoryEvent): readonly Part[]
   answer(event: HistoryEvent, part: number): Answer
@@ -56,8 +56,8 @@ interface Translation {
 /**
  * Pairs the events of a history into operations.
  *
- * A request for several keys becomes one operation for each key. Failed operations are left out, because they did not
- * happen. Operations without an end, or with an `info`, have an unknown outcome.
+ * A request for several keys becomes one operation per key. Failed operations are omitted, because they did not
+ * happen. Operations that never complete, or complete with `info`, have an unknown outcome.
  *
  * @throws HistoryError
  */
@@ -112,15 +112,15 @@ export function toOperations<Input, Output>(events: Iterable<HistoryEvent>): Ope
   }
 }
 
-/** The numbers of an answer. */
+/** The numeric fields of a response. */
 const COUNTS: ReadonlySet<string> = new Set(['revision', 'modRevision', 'createRevision', 'version'])
 
 /** The fields that hold entries, or a condition that looks like one. */
 const ENTRIES: ReadonlySet<string> = new Set(['entry', 'entries', 'current', 'expected'])
 
 /**
- * The event in the form that the models compare. Protobuf's JSON has whole numbers as text, where "10" comes before "9". Values that are
- * JSON themselves become text, because no two objects are equal.
+ * Normalizes an event for comparison by the models. Protobuf's JSON encodes integers as strings, where "10" sorts
+ * before "9". Object and array values are serialized, because objects compare by identity.
  */
 function plain<T extends object>(fields: T): T {
   return Object.fromEntries(
@@ -165,7 +165,7 @@ function need<T>(value: T | undefined, name: string, where: string): T {
   return value
 }
 
-/** Returns the given fields that exist. */
+/** Omits undefined fields. */
 function given(fields: Answer): Answer {
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined))
 }
@@ -186,7 +186,7 @@ function single(
 }
 
 const TRANSLATIONS: Readonly<Record<string, Translation>> = Object.freeze({
-  // Operations of a register.
+  // Operations on a register.
   read: single(
     () => ({ op: 'read' }),
     ({ value }) => ({ value: need(value, 'value', 'a read response') }),
@@ -195,7 +195,7 @@ const TRANSLATIONS: Readonly<Record<string, Translation>> = Object.freeze({
     ({ value }) => ({ op: 'write', value: need(value, 'value', 'a write') }),
     () => ({}),
   ),
-  // Operations of a store with revisions, or of a text.
+  // Operations on a store with revisions, or on a string.
   get: {
     parts: (event) => (event.keys ?? [keyOf(event)]).map((key) => ({ key, input: { op: 'get' } })),
     answer: ({ entry, entries, revision, value }, part) => {

@@ -1,9 +1,9 @@
 import type { Model, Operation, Window } from './types.ts'
 
-/** If there are more operations than this, only the last ones are named. */
+/** If there are more operations than this, only the last ones are listed. */
 const MOST_TOLD = 12
 
-/** Explains in words why a window has no legal order. */
+/** Explains why a window has no legal order. */
 export function explainWindow<State, Input, Output>(
   model: Model<State, Input, Output>,
   window: Window<Input, Output>,
@@ -30,7 +30,7 @@ export function explainWindow<State, Input, Output>(
   return `${start} ${end} ${minimal}`
 }
 
-/** The window of two operations that contradict each other, no matter what the others did. */
+/** Builds the window for two operations that contradict each other, regardless of all others. */
 export function wholeWindow<Input, Output>(
   pair: readonly [Operation<Input, Output>, Operation<Input, Output>],
 ): Window<Input, Output> {
@@ -39,7 +39,7 @@ export function wholeWindow<Input, Output>(
   return { operations, context: [], isAnyStart: true, order: [first!], blocked: second!, minimal: true }
 }
 
-/** The state in which a window begins. */
+/** The state at the start of a window. */
 export function startOf<State, Input, Output>(
   model: Model<State, Input, Output>,
   { isAnyStart }: Window<Input, Output>,

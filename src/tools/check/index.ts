@@ -1,4 +1,4 @@
-/** `balsa/check`: checks whether the history of an application is linearizable, and explains violations. */
+/** `balsa/check`: checks whether an application's history is linearizable, and explains any violations. */
 export { check, type CheckOptions } from './check.ts'
 export { appendModel, type AppendInput, type AppendOutput } from './models/append.ts'
 export { checkEvents, foreignTo, MODEL_NAMES, modelFor, type ModelName } from './models.ts'

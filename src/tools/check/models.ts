@@ -5,30 +5,30 @@ import { kvModel } from './models/kv.ts'
 import { registerModel } from './models/register.ts'
 import type { CheckResult } from './types.ts'
 
-/** The models that come with Balsa. */
+/** The built-in models. */
 export const MODEL_NAMES = Object.freeze(['kv', 'register', 'append'] as const)
 export type ModelName = (typeof MODEL_NAMES)[number]
 
-/** The operations that each model knows. */
+/** The operations that each model supports. */
 const OPERATIONS: Readonly<Record<ModelName, readonly string[]>> = Object.freeze({
   kv: ['get', 'put', 'delete', 'cas'],
   register: ['read', 'write', 'cas'],
   append: ['get', 'put', 'append'],
 })
 
-/** The first model that knows every operation of a history. Undefined if none does. */
+/** Returns the first model that supports every operation in a history, or undefined if none does. */
 export function modelFor(events: readonly HistoryEvent[]): ModelName | undefined {
   return MODEL_NAMES.find((name) => foreignTo(name, events) === undefined)
 }
 
-/** An operation in a history that a model does not know. Undefined if it knows all of them. */
+/** Returns an operation in the history that the model does not support, or undefined if it supports them all. */
 export function foreignTo(name: ModelName, events: readonly HistoryEvent[]): string | undefined {
   const asked = events.flatMap(({ type, op }) => (type === 'invoke' && op !== undefined ? [op] : []))
   return asked.find((op) => !OPERATIONS[name].includes(op))
 }
 
 /**
- * Checks a history against a model that comes with Balsa, by its name.
+ * Checks a history against the built-in model with this name.
  * @throws HistoryError if the events are not a valid history
  */
 export function checkEvents(

@@ -10,11 +10,11 @@ type Fields = Omit<HistoryEvent, 'process' | 'type' | 'time' | 'op'>
 export type Request = Fields & { readonly op: string }
 
 /**
- * Records a history while it happens. Each client is a process. If a client has several requests at a time, each of
- * them needs its own process. After `info` a process continues under the same name.
+ * Records a history as it happens. Each client is a process. A client with concurrent requests needs a separate
+ * process for each. After `info`, a process continues under the same name.
  *
- * Record `invoke` before the request is sent, and the end after the answer has arrived. Then operations can only look
- * longer than they were, and a legal history never looks illegal.
+ * Record `invoke` before sending the request, and the completion after the response arrives. That way operations can
+ * only appear longer than they were, so a legal history never looks illegal.
  */
 export class HistoryRecorder {
   readonly #clock: Pick<Clock, 'now'>
@@ -24,22 +24,22 @@ export class HistoryRecorder {
     this.#clock = clock
   }
 
-  /** The process sends a request. */
+  /** Records that the process is sending a request. */
   invoke(process: number | string, request: Request): void {
     this.#events.push({ process, type: 'invoke', time: this.#clock.now(), ...request })
   }
 
-  /** The process has received its answer. */
+  /** Records that the process received a response. */
   ok(process: number | string, answer: Fields = {}): void {
     this.#events.push({ process, type: 'ok', time: this.#clock.now(), ...answer })
   }
 
-  /** The operation certainly did not happen, and will not. */
+  /** Records that the operation definitely did not happen, and never will. */
   fail(process: number | string, error?: string): void {
     this.#end(process, 'fail', error)
   }
 
-  /** The outcome is unknown: the operation may have happened, may still happen, or may never happen. */
+  /** Records an unknown outcome: the operation may have happened, may still happen, or may never happen. */
   info(process: number | string, error?: string): void {
     this.#end(process, 'info', error)
   }
@@ -49,8 +49,8 @@ export class HistoryRecorder {
   }
 
   /**
-   * The history in the form that `check` takes.
-   * @throws HistoryError if a process had two requests at a time, or an answer lacks a field that the check needs
+   * Returns the history in the form that `check` takes.
+   * @throws HistoryError if a process had two concurrent requests, or a response lacks a field that the check needs
    */
   operations<Input, Output>(): Operation<Input, Output>[] {
     return toOperations<Input, Output>(this.#events)
@@ -70,9 +70,9 @@ export class HistoryRecorder {
 const TYPES: readonly unknown[] = ['invoke', 'ok', 'fail', 'info']
 
 /**
- * Parses a history: events as JSON objects, one a line or in one array, as `jq` and `jq -s` write them.
+ * Parses a history of JSON events, either one per line or in a single array, as `jq` and `jq -s` write them.
  *
- * @throws HistoryError if something is not an event
+ * @throws HistoryError if an item is not a valid event
  */
 export function parseHistory(text: string): HistoryEvent[] {
   const events: HistoryEvent[] = []
@@ -96,7 +96,7 @@ export function parseHistory(text: string): HistoryEvent[] {
   return events
 }
 
-/** A history as text, in the format that `parseHistory` reads. */
+/** Serializes a history in the format that `parseHistory` reads. */
 export function formatHistory(events: Iterable<HistoryEvent>): string {
   return Array.from(events, (event) => `${JSON.stringify(event)}\n`).join('')
 }

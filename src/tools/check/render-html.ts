@@ -8,10 +8,10 @@ export interface HtmlOptions {
   readonly title?: string
 }
 
-/** The picture of a window's surroundings shows at most this many operations. */
+/** Maximum number of operations in the diagram of a window's surroundings. */
 const MOST_AROUND = 60
 
-/** It shows this many operations from before the window. */
+/** How many operations before the window that diagram includes. */
 const BEFORE = 8
 
 const KINDS: readonly (readonly [kind: OperationKind, label: string])[] = Object.freeze([
@@ -21,13 +21,13 @@ const KINDS: readonly (readonly [kind: OperationKind, label: string])[] = Object
   ['delete', 'delete'],
 ])
 
-/** Scrolls the pictures to the right, where the most important part is. */
+/** Scrolls the diagrams to the right, where the most important part is. */
 const SCROLL_TO_THE_END =
   "<script>for (const each of document.querySelectorAll('.picture')) each.scrollLeft = each.scrollWidth</script>"
 
 /**
- * Renders the result of a check as a page without external files. For each violation it has the smallest window as a
- * timeline, the reason why it has no legal order, and the operations around it.
+ * Renders the result of a check as a self-contained HTML page. For each violation, it shows the minimal window as a
+ * timeline, why it has no legal order, and the surrounding operations.
  */
 export function renderHtml<State, Input, Output>(
   result: CheckResult<State, Input, Output>,
@@ -121,9 +121,7 @@ function surroundingsPicture<State, Input, Output>(
   ].join('')
 }
 
-/**
- * The operations of the key while the window lasted, a few before them, and where the longest order of them all ended.
- */
+/** The key's operations during the window, a few before it, and those up to where the longest overall order ended. */
 function surroundings<Input, Output>({
   window,
   history,
@@ -140,7 +138,7 @@ function surroundings<Input, Output>({
       recent.has(operation) || (operation.call <= end && endOf(operation, operation.call) >= start),
   )
   if (during.length <= MOST_AROUND) return during
-  // Keeps the end, which explains most, and everything that belongs to the window.
+  // Keep the end, which explains the most, and everything in the window.
   const kept = new Set([...during.slice(-MOST_AROUND), ...during.filter((operation) => own.has(operation))])
   return byCall([...kept])
 }
@@ -157,7 +155,7 @@ function byCall<O extends Operation>(operations: readonly O[]): O[] {
   return [...operations].sort((a, b) => a.call - b.call)
 }
 
-/** The style of the page with timelines, for light and dark screens. */
+/** The page's stylesheet, with light and dark themes. */
 const STYLE = `
 :root {
   color-scheme: light dark;

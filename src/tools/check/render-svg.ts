@@ -8,7 +8,6 @@ const BAR_PADDING = 12
 const LONGEST_LABEL = 48
 const POINT_RADIUS = 8
 
-/** The content of a picture. */
 interface Picture<State, Input, Output> {
   /** The state before the first operation. */
   readonly start: State
@@ -20,8 +19,9 @@ interface Picture<State, Input, Output> {
 }
 
 /**
- * Draws a timeline as SVG. Each operation is a bar in the rows of its client, coloured by its kind. The longest legal
- * order is a line through numbered points, and a mark shows where no order is left. The page around it has the styles.
+ * Draws a timeline as SVG. Each operation is a bar in its client's rows, colored by kind. The longest legal order is
+ * a line through numbered points, and a marker shows where no legal order remains. The enclosing page provides the
+ * styles.
  */
 export function renderSvg<State, Input, Output>(
   model: Model<State, Input, Output>,
@@ -47,7 +47,7 @@ export function renderSvg<State, Input, Output>(
     `<svg width="${width}" height="${height}" role="img">`,
     ...drawRows(layout, margin),
     `<g transform="translate(${margin},${TOP})">`,
-    // Lines are drawn below the words, points above them.
+    // Lines are drawn beneath the labels, and points on top of them.
     ...drawn.map(({ bar }) => bar),
     ...order.lines,
     ...drawn.map(({ label }) => label),
@@ -125,7 +125,7 @@ function drawOrder<State, Input, Output>(
   }
 }
 
-/** Marks where no order is left: at the return of the operation that has no place. */
+/** Marks where no legal order remains: at the return of the operation that cannot be linearized. */
 function drawEnd(bar: Bar, x: number | undefined, y: number | undefined, height: number): string[] {
   const at = bar.right
   return [
@@ -144,7 +144,7 @@ function drawCross(bar: Bar): string {
   return `<g class="cross">${circle}<path d="${cross}"/></g>`
 }
 
-/** The state after each operation of an order, in words. */
+/** Describes the state after each operation in an order. */
 function statesAlong<State, Input, Output>(
   model: Model<State, Input, Output>,
   start: State,
@@ -186,10 +186,10 @@ interface Bar {
   readonly right: number
 }
 
-/** The positions of all operations. Time goes to the right, and each client has one or more lanes. */
+/** The positions of all operations. Time runs left to right, and each client has one or more lanes. */
 interface Layout {
   readonly bars: readonly Bar[]
-  /** The clients from the top, and the first lane and number of lanes of each. */
+  /** The clients from top to bottom, each with its first lane and number of lanes. */
   readonly clients: readonly {
     readonly process: number | string
     readonly lane: number
@@ -199,17 +199,16 @@ interface Layout {
   readonly width: number
 }
 
-/** The smallest distance between two events. */
+/** The minimum distance between two events. */
 const GAP = 18
 
-/** The free space to the right of the last event. */
 const RIGHT_MARGIN = 60
 
 /**
- * Computes the positions of operations. Events are in their order, and as far apart as the words in the bars need. With
- * real time, most bars would be too short to read, and it does not matter for linearizability.
+ * Lays out operations. Events keep their order and are spaced to fit the labels. On a real time scale most bars would
+ * be too short to read, and only the order matters for linearizability.
  *
- * @param widthOf the width of an operation's words, in pixels
+ * @param widthOf the width of an operation's label, in pixels
  */
 export function layOut(operations: readonly Operation[], widthOf: (operation: Operation) => number): Layout {
   const events = operations.flatMap((operation) => [
@@ -250,9 +249,9 @@ export function layOut(operations: readonly Operation[], widthOf: (operation: Op
 }
 
 /**
- * The points of an order: one in each bar, never to the left of the one before.
+ * Places the points of an order: one in each bar, never to the left of the previous one.
  *
- * @param bars in that order
+ * @param bars the bars, in that order
  */
 export function placePoints(bars: readonly Bar[]): number[] {
   const inset = GAP * 0.4
@@ -268,7 +267,7 @@ export function placePoints(bars: readonly Bar[]): number[] {
   return points
 }
 
-/** True if the outcome is unknown, so that the operation never ends. */
+/** True if the outcome is unknown, so the operation never returns. */
 function isOpen({ output }: Operation): boolean {
   return output === undefined
 }

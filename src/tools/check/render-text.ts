@@ -2,10 +2,10 @@ import type { CheckResult, Operation, Violation } from './types.ts'
 
 const LONGEST_LABEL = 44
 
-/** If a window could not be made small, only its end is shown: this many operations. */
+/** If a window could not be shrunk, only this many of its last operations are shown. */
 const MOST_OPERATIONS = 40
 
-/** Renders the result of a check for a terminal: one line, and for each violation its window as a timeline. */
+/** Renders the result of a check for a terminal: a summary line, then each violation's window as a timeline. */
 export function renderText<State, Input, Output>(result: CheckResult<State, Input, Output>): string {
   const parts = [`${headline(result)}\n`]
   for (const violation of result.violations) {
@@ -34,12 +34,15 @@ function headline(result: CheckResult): string {
   }
 }
 
-/** The number of operations and keys that were checked. */
+/** Formats the number of operations, keys and steps. */
 export function counts({ operations, keys, steps }: CheckResult): string {
   return `${plural(operations, 'operation')}, ${plural(keys, 'key')}, ${plural(steps, 'step')}`
 }
 
-/** A column for each client, with time downwards. Each operation has its place in the longest legal order behind it. */
+/**
+ * One column per client, with time running down. Each operation is followed by its position in the longest legal
+ * order.
+ */
 function timeline<State, Input, Output>(
   { window }: Violation<Input, Output>,
   model: CheckResult<State, Input, Output>['model'],

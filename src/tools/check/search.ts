@@ -1,9 +1,9 @@
 import type { Model, Operation } from './types.ts'
 
-/** `running`: not decided within the steps so far. `exhausted`: there is no memory left to continue. */
+/** `running`: not decided yet. `exhausted`: the memory limit was reached. */
 export type SearchState = 'running' | 'legal' | 'illegal' | 'exhausted'
 
-/** The order in which the continuations of a configuration are tried. */
+/** The phases, in the order in which a configuration's successors are tried. */
 const OBSERVERS = 0
 const ANSWERED = 1
 const LOOSE = 2
@@ -17,32 +17,32 @@ interface SearchOptions<State, Input, Output> {
 }
 
 /**
- * The search for a legal order of the operations of one object, after Wing and Gong ("Testing and Verifying
- * Concurrent Objects", 1993) with Lowe's memory of configurations that lead nowhere ("Testing for
- * linearizability", 2017), without recursion as in porcupine.
+ * Searches for a legal order of one object's operations, following Wing and Gong ("Testing and Verifying Concurrent
+ * Objects", 1993), with Lowe's memoization of dead-end configurations ("Testing for linearizability", 2017), and
+ * iteratively, as in Porcupine.
  *
- * It goes through the history and linearizes one operation after the other of those that were called before the first
- * return of an operation that is not linearized yet. At that return it turns back. It ends as soon as all operations
- * that must be linearized are. Others are loose: those of unknown outcome may happen at any time after their call, or
- * never; the optional ones, of which the shrinking of histories makes use, between their call and their return, or
- * never.
+ * The search walks the history and linearizes operations one at a time, choosing among those called before the first
+ * return of an operation that is not yet linearized. At that return it backtracks. It finishes as soon as all
+ * required operations are linearized. The others are "loose": one with an unknown outcome may take effect at any time
+ * after its call, or never; an optional one (used when shrinking histories) may take effect between its call and its
+ * return, or never.
  *
- * Four things keep it small, none of which changes what it finds:
- * - An operation that only observes, and fits now, goes first: whatever order there is, it can be moved here.
- * - Of operations of unknown outcome that ask the same, the earliest called goes first: they can be exchanged.
- * - Where the model's states have a level, none is entered that leaves another operation without a place.
- * - A loose operation is followed by one to which it makes a difference: otherwise, an order without it does as well.
+ * Four rules prune the search without changing its result:
+ * - A read-only operation that is legal now goes first, because it can be moved here in any legal order.
+ * - Among identical operations with an unknown outcome, the earliest goes first, because they are interchangeable.
+ * - If the model's states have levels, a state that would make another operation impossible is never entered.
+ * - A loose operation must be followed by one that it affects; otherwise an order without it works just as well.
  */
 export class Search<State, Input, Output> {
   readonly #operations: readonly Operation<Input, Output>[]
   readonly #transitions: Transitions<State, Input, Output>
   readonly #list: EventList
   readonly #visited = new VisitedSet()
-  /** The number of operations with a return. They come first. */
+  /** The number of operations that returned. They come first. */
   readonly #answered: number
   /** The phase in which each operation is tried. */
   readonly #phases: Uint8Array
-  /** For an open operation the one before it that asks the same, or -1. */
+  /** For each open operation, the previous identical one, or -1. */
   readonly #twin: Int32Array
   readonly #done: BitWindow
   readonly #doneOpen: BitWindow
@@ -62,20 +62,20 @@ export class Search<State, Input, Output> {
   #result: SearchState = 'running'
   #steps = 0
 
-  /** The longest legal order so far: as much of the stack and its phases. */
+  /** The longest legal order so far, as a copy of the stack and its phases. */
   readonly #longest: Int32Array
   readonly #longestPhases: Uint8Array
   #longestDepth = 0
   #longestLinearized = -1
-  /** The length of its part that is still on the stack. */
+  /** The length of its prefix that is still on the stack. */
   #longestShared = 0
   #blocked = 0
   #furthest = -Infinity
 
   /**
-   * @param history operations of one object, in any order
-   * @param options.optional those of them that need not have happened, although they were answered
-   * @param options.start the state before them, if not the model's initial one
+   * @param history the operations on one object, in any order
+   * @param options.optional operations that need not have happened, even though they returned
+   * @param options.start the starting state, if not the model's initial state
    */
   constructor(
     model: Model<State, Input, Output>,
@@ -85,7 +85,7 @@ export class Search<State, Input, Output> {
     const byCall = history
       .filter(({ input, output }) => output !== undefined || !model.observes(input, undefined))
       .sort((a, b) => a.call - b.call)
-    // Operations with an answer come first, so that the bits of the others are at the end.
+    // Completed operations come first, so that the bits of the open ones are at the end.
     this.#operations = [
       ...byCall.filter(({ output }) => output !== undefined),
       ...byCall.filter(({ output }) => output === undefined),
@@ -125,12 +125,12 @@ export class Search<State, Input, Output> {
     this.#event = this.#list.first
   }
 
-  /** The steps taken so far. A step looks at one event in one configuration. */
+  /** The steps taken so far. A step examines one event in one configuration. */
   get steps(): number {
     return this.#steps
   }
 
-  /** Once legal: the order. Before: the longest legal order yet, by the number of its required operations. */
+  /** The legal order, once found. Until then, the legal order with the most required operations so far. */
   get order(): Operation<Input, Output>[] {
     const legal = this.#result === 'legal'
     const stack = legal ? this.#stack.subarray(0, this.#depth) : this.#longest.subarray(0, this.#longestDepth)
@@ -144,7 +144,9 @@ export class Search<State, Input, Output> {
     return this.#operations[this.#blocked]
   }
 
-  /** The latest return of an operation that had no place. If there is no legal order, the reason is near it. */
+  /**
+   * The latest return of an operation that could not be linearized. If there is no legal order, the cause is near it.
+   */
   get furthest(): number {
     return this.#furthest
   }
@@ -175,7 +177,7 @@ export class Search<State, Input, Output> {
     return (this.#result = 'legal')
   }
 
-  /** Linearizes an operation if that leads to somewhere new; else goes on to the next event. */
+  /** Linearizes an operation if that leads to a new configuration; otherwise moves on to the next event. */
   #consider(operation: number): void {
     const next = this.#transitions.step(this.#state, operation)
     if (next === IMPOSSIBLE || this.#isUseless(operation, next)) {
@@ -185,14 +187,14 @@ export class Search<State, Input, Output> {
     if (!this.#advance(operation, next)) this.#event = this.#list.after(operation)
   }
 
-  /** Goes on without an operation that need not have happened, as its return has come. */
+  /** Continues without an optional operation whose return has been reached. */
   #skip(operation: number): boolean {
     this.#phase = SKIPPED
     return this.#advance(operation, this.#state)
   }
 
   /**
-   * Enters a new configuration by linearizing an operation. Returns false if the search has been there, or need not go.
+   * Enters a new configuration by linearizing an operation. Returns false if it was already visited or is a dead end.
    */
   #advance(operation: number, next: number): boolean {
     this.#mark(operation)
@@ -223,7 +225,7 @@ export class Search<State, Input, Output> {
     return this.#transitions.step(this.#stateBefore[last]!, operation) === next
   }
 
-  /** Undoes the last operation, and those before it that had no alternative. */
+  /** Undoes the last operation, and any before it that had no alternative. */
   #turnBack(): boolean {
     while (this.#depth > 0) {
       this.#depth--
@@ -259,7 +261,10 @@ export class Search<State, Input, Output> {
     this.#furthest = Math.max(this.#furthest, this.#operations[withoutPlace]!.return)
   }
 
-  /** Stores the current order if it is the longest so far. Copies only the part that differs from the last longest. */
+  /**
+   * Saves the current order if it is the longest so far, copying only the part that differs from the previous
+   * longest.
+   */
   #note(blocked: number): void {
     this.#noteFurthest(blocked)
     const linearized = this.#required - this.#remaining
@@ -285,10 +290,10 @@ export class Search<State, Input, Output> {
   }
 }
 
-/** The times at which an operation was called and returned, in the unit of the history. */
+/** An operation's call and return times, in the history's unit. */
 interface Span {
   readonly call: number
-  /** `Infinity` if it was never answered. */
+  /** `Infinity` if it never returned. */
   readonly return: number
 }
 
@@ -296,9 +301,9 @@ interface Span {
 const NO_EVENT = -1
 
 /**
- * The calls and returns of a history in their order, as a doubly linked list from which an operation's two events
- * can be lifted and put back in constant time (Knuth's dancing links), as long as what was lifted last is put back
- * first. The call of operation i is event i, its return is event n + i. What was never answered has no return.
+ * The calls and returns of a history, in order, as a doubly linked list. An operation's two events can be removed and
+ * restored in constant time (Knuth's dancing links), provided they are restored in reverse order of removal. The call
+ * of operation i is event i, and its return is event n + i. An open operation has no return event.
  */
 class EventList {
   readonly #count: number
@@ -312,7 +317,7 @@ class EventList {
     spans.forEach((span, index) => events.push(index, ...(span.return === Infinity ? [] : [count + index])))
     const timeOf = (event: number): number =>
       event < count ? spans[event]!.call : spans[event - count]!.return
-    // Calls come first, because a call and a return at the same moment are concurrent.
+    // Calls sort first, because a call and a return at the same time are concurrent.
     const order = (a: number, b: number): number =>
       timeOf(a) - timeOf(b) || Number(a >= count) - Number(b >= count) || a - b
     events.sort(order)
@@ -333,7 +338,7 @@ class EventList {
     return this.#next[2 * this.#count]!
   }
 
-  /** The event after this one, or NO_EVENT. Also works for an event that was lifted out. */
+  /** The event after this one, or NO_EVENT. Also works for a removed event. */
   after(event: number): number {
     return this.#next[event]!
   }
@@ -368,9 +373,8 @@ const IMPOSSIBLE = -1
 const LARGEST_CACHE = 1 << 16
 
 /**
- * Numbers the states of a model, with the same number for equal states, and caches its transitions. Operations with the
- * same input and output are one class. A transition is computed once for each state and class, and again only if
- * another one has replaced it in the cache.
+ * Interns a model's states as numbers and caches its transitions. Operations with the same input and output form one
+ * class. A transition is computed once per state and class, and again only if it has been evicted from the cache.
  */
 class Transitions<State, Input, Output> {
   readonly #model: Model<State, Input, Output>
@@ -446,19 +450,19 @@ class Transitions<State, Input, Output> {
 }
 
 /**
- * The lowest ceiling of the operations that still need a place. Adding and removing cost little as long as
- * operations leave about in the order of their ceilings, as those of a legal order do.
+ * Tracks the lowest ceiling among the operations not yet linearized. Updates are cheap as long as operations are
+ * linearized roughly in ceiling order, as they are in a legal order.
  */
 class Ceilings {
-  /** The operations with a ceiling, from the lowest. */
+  /** The operations that have a ceiling, lowest first. */
   readonly #byCeiling: Int32Array
   readonly #ceilings: Float64Array
   readonly #rank: Int32Array
   readonly #placed: Uint8Array
-  /** The rank of the first that still needs a place. */
+  /** The rank of the first operation not yet linearized. */
   #first = 0
 
-  /** @param ceilings the ceiling of each operation; `Infinity` if it has none or needs no place */
+  /** @param ceilings each operation's ceiling; `Infinity` if it has none or need not be linearized */
   constructor(ceilings: readonly number[]) {
     this.#ceilings = Float64Array.from(ceilings)
     this.#byCeiling = Int32Array.from(ceilings.keys())
@@ -469,7 +473,7 @@ class Ceilings {
     this.#placed = new Uint8Array(this.#byCeiling.length)
   }
 
-  /** The lowest of them, or `Infinity`. */
+  /** The lowest ceiling, or `Infinity`. */
   get lowest(): number {
     return this.#first < this.#byCeiling.length ? this.#ceilings[this.lowestOperation]! : Infinity
   }
@@ -494,16 +498,16 @@ class Ceilings {
   }
 }
 
-/** The highest number of 32-bit words to keep: 1 GiB. */
+/** Maximum number of 32-bit words to keep (1 GiB). */
 const MOST_WORDS = 1 << 28
 
-/** The head of a record: hash, state, the beginning of the first set, and the number of words of each set. */
+/** A record's header: hash, state, start of the first set, and the number of words in each set. */
 const HEADER = 5
 
 /**
- * The configurations that a search has visited: the set of linearized operations and the state. It is exact, because
- * the hash only says where to look. A record has only those words of the two sets that are neither full nor empty, so
- * its size depends on the concurrency of the history and not on its length.
+ * The configurations that a search has visited, each a set of linearized operations plus a state. Lookups are exact,
+ * because the hash only selects the slot. A record stores only the words of the two sets that are neither full nor
+ * empty, so its size depends on the history's concurrency rather than its length.
  */
 class VisitedSet {
   #arena = new Int32Array(1024)
@@ -511,7 +515,7 @@ class VisitedSet {
   #slots = new Int32Array(64)
   #count = 0
 
-  /** True if there is no room for more. */
+  /** True if the memory limit has been reached. */
   get full(): boolean {
     return this.#used > MOST_WORDS
   }
@@ -582,7 +586,7 @@ class VisitedSet {
   }
 }
 
-/** A number that looks random for each index, for hashing sets: the finalizer of MurmurHash3. */
+/** Maps an index to a pseudorandom number for hashing sets, using the MurmurHash3 finalizer. */
 function scatter(index: number): number {
   let hash = (index + 1) | 0
   hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b)
@@ -591,8 +595,9 @@ function scatter(index: number): number {
 }
 
 /**
- * A set of small numbers. It knows how far it is full from its beginning and where it ends, so only the part in between
- * has to be compared. Its hash is Zobrist's, the exclusive or of its members' numbers, which is cheap to update.
+ * A bit set of small integers. It tracks where its leading run of full words ends and where its last nonempty word
+ * is, so only the words in between need comparing. It uses a Zobrist hash (the XOR of its members' hashes), which is
+ * cheap to update.
  */
 class BitWindow {
   readonly words: Int32Array
@@ -603,7 +608,7 @@ class BitWindow {
   last = -1
   hash = 0
 
-  /** @param salt makes the hashes of several sets different */
+  /** @param salt distinguishes the hashes of different sets */
   constructor(size: number, salt: number) {
     this.words = new Int32Array((size >>> 5) + 1)
     this.#salt = salt

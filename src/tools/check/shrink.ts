@@ -6,35 +6,33 @@ export interface StepBudget {
   left: number
 }
 
-/**
- * A single search takes at most this many steps of the budget, so that one hard question does not use up the steps for
- * many easy ones.
- */
+/** Caps a single search, so that one hard search does not use up the budget of many easy ones. */
 const MOST_STEPS_A_SEARCH = 100_000
 
-/** The cost of preparing a search, in steps for each operation. */
+/** The cost of setting up a search, in steps per operation. */
 const STEPS_TO_PREPARE = 10
 
-/** After this many steps, tries whether the history is illegal even without the conditions of unanswered operations. */
+/** After this many steps, check whether the history is illegal even without the conditions of its open operations. */
 const QUICK = 10_000
 
 /**
- * Reduces an illegal history of one key to a smallest window that shows why: a set of operations that has no legal
- * order and needs every one of its operations.
+ * Shrinks an illegal history of one key to a minimal window that shows why: a set of operations that has no legal
+ * order, and in which every operation is necessary.
  *
- * Operations cannot simply be removed. Without the write that a read saw, the read is illegal for another reason, and
- * the window shows nothing. So an operation that only observed is removed, but one that may have changed something
- * becomes optional: it may have happened with its answer, or not at all. If the history had a legal order, the rest
- * would have one, too. So if the rest has none, the history has none.
+ * Operations cannot simply be removed. Without the write that a read observed, the read is illegal for a different
+ * reason, and the window proves nothing. So a read-only operation is removed, but one that may have changed something
+ * becomes optional: it either happened with its recorded result or not at all. If the history had a legal order, the
+ * remainder would too. So if the remainder has none, neither does the history.
  *
- * Leaving out more can only make more orders legal. So one pass finds a smallest set, of which no proper subset is
- * enough. It tries chunks of half the size each time, as in delta debugging (Zeller and Hildebrandt, 2002).
+ * Omitting more can only make more orders legal, so a single pass finds a minimal set, one with no illegal proper
+ * subset. It tries chunks of half the size each round, as in delta debugging (Zeller and Hildebrandt, 2002).
  *
- * Before that, the history is cut at both ends. The end is cut after a return by which no order is left, because every
- * beginning of a linearizable history is linearizable. The beginning is cut as late as possible, so that the rest has
- * no legal order whatever value the key had before. Operations that run at a cut become optional.
+ * First, the history is trimmed at both ends. The end is trimmed after a return by which no legal order remains,
+ * because every prefix of a linearizable history is linearizable. The start is trimmed as late as possible such that
+ * the remainder has no legal order, whatever value the key had before. Operations in flight at either boundary become
+ * optional.
  *
- * @param furthest a return by which, probably, no order is left
+ * @param furthest the time of a return by which there is probably no legal order
  */
 export function shrink<State, Input, Output>(
   model: Model<State, Input, Output>,
@@ -49,8 +47,9 @@ export function shrink<State, Input, Output>(
 }
 
 /**
- * Looks for a window without a legal order in a history that the search could not decide. It checks only a few
- * operations around the place where the search stopped, with any state before them. Returns undefined if it finds none.
+ * Looks for a window with no legal order in a history that the search could not decide. It checks only a few
+ * operations around the point where the search stalled, starting from an arbitrary state. Returns undefined if it
+ * finds none.
  */
 export function findWindow<State, Input, Output>(
   model: Model<State, Input, Output>,
@@ -71,7 +70,7 @@ class Shrinker<State, Input, Output> {
   /** The state of the key before the first operation. */
   #start: State
 
-  /** @param history in the order of the calls */
+  /** @param history sorted by call time */
   constructor(
     model: Model<State, Input, Output>,
     history: readonly Operation<Input, Output>[],
@@ -83,11 +82,11 @@ class Shrinker<State, Input, Output> {
     this.#start = model.initial
   }
 
-  /** The smallest window of a part of the history that is illegal. */
+  /** The minimal window of an illegal part of the history. */
   smallestWindow({ part, required }: Part<Input, Output>): Window<Input, Output> {
     const smallest = this.#smallest(part, required)
     const context = this.#contextOf(smallest.operations, part)
-    // Optional operations with an answer count as executed here, because that gives the more natural order.
+    // Completed optional operations count as executed here, because that gives a more natural order.
     const operations = [...smallest.operations, ...context.operations]
     const search = new Search(this.#model, operations, { start: this.#start })
     search.run(MOST_STEPS_A_SEARCH)
@@ -102,8 +101,8 @@ class Shrinker<State, Input, Output> {
   }
 
   /**
-   * Finds few operations before a return that have no legal order, whatever state the key had before them. It goes back
-   * from that return and doubles their number each time, because a search of fewer operations is faster.
+   * Finds a few operations before a return that have no legal order, whatever the key's earlier state. It works
+   * backward from that return, doubling their number each time, because searching fewer operations is faster.
    */
   findAround(furthest: number): Part<Input, Output> | undefined {
     const beginning = this.#upTo(furthest)
@@ -136,7 +135,7 @@ class Shrinker<State, Input, Output> {
     return last(count)
   }
 
-  /** The history up to the first return at which it is illegal. */
+  /** The history up to the first return at which it becomes illegal. */
   shortestBeginning(): Part<Input, Output> {
     const returns = this.#history.filter(isAnswered).map((operation) => operation.return)
     returns.sort((a, b) => a - b)
@@ -156,13 +155,13 @@ class Shrinker<State, Input, Output> {
     return shortest
   }
 
-  /** The operations called up to some time. Those without an answer by then may have happened or not. */
+  /** The operations called up to a given time. Those still in flight at that time may or may not have happened. */
   #upTo(last: number): Part<Input, Output> {
     const part = this.#history.filter(({ call }) => call <= last)
     return { part, required: part.filter((each) => isAnswered(each) && each.return <= last) }
   }
 
-  /** True if a few steps are enough to find that a part is illegal. */
+  /** True if a short search is enough to prove a part illegal. */
   #isIllegalAtOnce({ part, required }: Part<Input, Output>): boolean {
     const search = this.#search(part, without(part.filter(isAnswered), required))
     return this.#spend(search, QUICK) === 'illegal'
@@ -172,7 +171,7 @@ class Shrinker<State, Input, Output> {
     return this.#run(part, without(part.filter(isAnswered), required)).result === 'illegal'
   }
 
-  /** A smallest set of answered operations without a legal order: without any one of them the others have one. */
+  /** A minimal set of completed operations with no legal order: omitting any one of them makes the rest legal. */
   #smallest(
     part: readonly Operation<Input, Output>[],
     required: readonly Operation<Input, Output>[],
@@ -194,7 +193,8 @@ class Shrinker<State, Input, Output> {
   }
 
   /**
-   * The other operations that a legal order needs if one of the needed ones is left out. Often the write that was read.
+   * The other operations that a legal order requires when one of the needed ones is omitted, often the write that was
+   * read.
    */
   #contextOf(
     needed: readonly Operation<Input, Output>[],
@@ -226,7 +226,7 @@ class Shrinker<State, Input, Output> {
     return this.#run([...needed, ...context], [one, ...context]).result === 'legal'
   }
 
-  /** @param leftOut operations that need not have happened */
+  /** @param omitted operations that need not have happened */
   #search(
     history: readonly Operation<Input, Output>[],
     leftOut: readonly Operation<Input, Output>[],
@@ -272,13 +272,13 @@ class Shrinker<State, Input, Output> {
 
 interface Part<Input, Output> {
   readonly part: readonly Operation<Input, Output>[]
-  /** Those of them that must have happened. */
+  /** The operations in `part` that must have happened. */
   readonly required: readonly Operation<Input, Output>[]
 }
 
 interface Found<Input, Output> {
   readonly operations: readonly Operation<Input, Output>[]
-  /** True if no important search ran out of steps. */
+  /** True if no relevant search ran out of steps. */
   readonly certain: boolean
 }
 

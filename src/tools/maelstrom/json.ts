@@ -7,17 +7,17 @@ export class JsonError extends Error {
   override readonly name = 'JsonError'
 }
 
-/** Deeper values are refused, because they would exhaust the stack. */
+/** Deeper values are rejected, because they could overflow the stack. */
 const MAX_DEPTH = 200
 
 const MAX_INTEGER = Number.MAX_SAFE_INTEGER
 
 /**
- * Writes a value as canonical JSON text: equal values have the same text, and others do not. The names in an object are
- * sorted, and there are no spaces. Numbers are those of JavaScript (1.0 is 1).
+ * Serializes a value as canonical JSON: two values produce the same string if and only if they are equal. Object keys
+ * are sorted, and there is no whitespace. Numbers follow JavaScript (1.0 is 1).
  *
- * Throws a JsonError for a value that is too deep, and for whole numbers beyond 2^53, because JavaScript cannot tell
- * neighbouring ones apart.
+ * Throws a JsonError for a value that is nested too deeply, and for integers beyond 2^53, which JavaScript cannot
+ * represent exactly.
  */
 export function canonicalJson(value: Json, depth = 0): string {
   if (depth > MAX_DEPTH) throw new JsonError(`nested more than ${MAX_DEPTH} levels deep`)

@@ -23,14 +23,14 @@ const CLUSTER_NAME = 'maelstrom'
 
 interface MemberOptions {
   readonly id: NodeId
-  /** All nodes, this one included. */
+  /** All nodes, including this one. */
   readonly members: readonly NodeId[]
   readonly heartbeatMs: number
   readonly electionMs: number
   readonly clock: Clock
   readonly logger: Logger
   readonly send: (to: NodeId, body: Body) => void
-  /** Called when the role, the term or the leader has changed. */
+  /** Called when the role, term or leader changes. */
   readonly changed: () => void
 }
 
@@ -40,7 +40,10 @@ export interface Member {
   readonly transport: MessageTransport
 }
 
-/** Builds a replica, as `serve` does, but with messages for transport and storage in memory. Does not start it. */
+/**
+ * Builds a replica as `serve` does, but with Maelstrom messages as the transport and in-memory storage. Does not
+ * start it.
+ */
 export async function newMember(options: MemberOptions): Promise<Member> {
   const { id, members, clock, logger } = options
   const config = configOf(options)
@@ -80,7 +83,7 @@ export async function newMember(options: MemberOptions): Promise<Member> {
   return { replica, transport }
 }
 
-/** The configuration of a node, with the defaults of `serve`. Addresses are not used here. */
+/** A node's configuration, with the defaults of `serve`. Addresses are unused here. */
 function configOf({ id, members, heartbeatMs, electionMs }: MemberOptions): NodeConfig {
   return Object.freeze({
     ...resolveConfig({}).config,
@@ -95,12 +98,12 @@ function configOf({ id, members, heartbeatMs, electionMs }: MemberOptions): Node
   })
 }
 
-/** Reports enough free space, so that no writes are refused. */
+/** Reports enough free space that writes are never rejected. */
 const PLENTY = Object.freeze({ freeBytes: 2 ** 40, totalBytes: 2 ** 40 })
 
 /**
- * A data directory in memory, which is lost when its process ends. A node that starts again with the same id is a new
- * one and has a new incarnation. The log is never cut, so no node needs a snapshot, and there is only one state.
+ * An in-memory data directory, lost when the process exits. A node restarted with the same ID is a new node with a
+ * new incarnation. The log is never trimmed, so no node needs a snapshot, and there is only one state store.
  */
 async function openMemoryDirectory(nodeId: NodeId, members: readonly NodeId[]): Promise<DataDirectory> {
   const incarnations = new Map<NodeId, number>()
@@ -132,7 +135,7 @@ async function openMemoryDirectory(nodeId: NodeId, members: readonly NodeId[]): 
       leftBehind: [],
       rememberLeftBehind: async () => {},
     },
-    // Nodes of Maelstrom have no addresses.
+    // Maelstrom nodes have no addresses.
     address: { address: undefined, remember: async () => {} },
     giveUp: async () => {},
     space: async () => PLENTY,

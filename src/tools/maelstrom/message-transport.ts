@@ -12,7 +12,7 @@ import { decodePeerFrame, encodePeerFrame } from '../../wire/message.ts'
 import { WireError } from '../../wire/protobuf.ts'
 import type { Body } from './protocol.ts'
 
-/** The type of the bodies that carry Raft's messages. */
+/** The body type that carries Raft messages. */
 export const RAFT = 'raft'
 
 interface MessageTransportOptions {
@@ -22,15 +22,17 @@ interface MessageTransportOptions {
   readonly logger: { warn(fields: object, message: string): void }
 }
 
-/** The incarnation of a peer whose messages are accepted. While a peer is being admitted or is refused, none are. */
+/**
+ * The peer incarnation whose messages are accepted. None are accepted while admission is pending or after a refusal.
+ */
 interface Admission {
   readonly incarnation: number
   admitted: boolean
 }
 
 /**
- * Sends Raft's messages through Maelstrom's network, which can lose and reorder them. They are the same frames as over
- * gRPC, in base64. There are no connections, so each message has the incarnation of its sender.
+ * Sends Raft messages over Maelstrom's network, which may drop and reorder them. The frames are the same as over
+ * gRPC, base64-encoded. There are no connections, so each message carries its sender's incarnation.
  */
 export class MessageTransport implements Transport {
   readonly #options: MessageTransportOptions
@@ -54,10 +56,10 @@ export class MessageTransport implements Transport {
     }
   }
 
-  /** The members never change here. */
+  /** Membership never changes here. */
   follow(): void {}
 
-  /** Never used: the log is never cut here, so no node needs a snapshot. */
+  /** Never called: the log is never trimmed here, so no node needs a snapshot. */
   sendSnapshot(): SnapshotTransfer {
     return { done: Promise.resolve(false), cancel() {} }
   }
@@ -66,7 +68,7 @@ export class MessageTransport implements Transport {
     this.#handler = undefined
   }
 
-  /** Receives a body of type `raft`. Drops an invalid one, as if the network had lost it. */
+  /** Receives a body of type `raft`. An invalid one is dropped, as if the network had lost it. */
   receive(from: NodeId, { incarnation, frame }: Body): void {
     const handler = this.#handler
     if (handler === undefined || !this.#options.peers.includes(from)) return
@@ -76,7 +78,7 @@ export class MessageTransport implements Transport {
     else if (admission.admitted) this.#deliver(handler, from, frame)
   }
 
-  /** Admits a sender, and then handles its first frame. Frames that arrive in between are lost. */
+  /** Admits a sender, then handles its first frame. Frames that arrive in the meantime are dropped. */
   #admit(handler: TransportHandler, id: NodeId, incarnation: number, frame: string): void {
     const admission: Admission = { incarnation, admitted: false }
     this.#admissions.set(id, admission)
@@ -119,7 +121,7 @@ export class MessageTransport implements Transport {
   }
 }
 
-/** Groups the messages by receiver and keeps their order. */
+/** Groups messages by receiver, preserving their order. */
 function byReceiver(messages: readonly Message[]): ReadonlyMap<NodeId, readonly Message[]> {
   const groups = new Map<NodeId, Message[]>()
   for (const message of messages) {

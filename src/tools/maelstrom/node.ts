@@ -18,13 +18,13 @@ import { isForStore } from './requests.ts'
 import { FORWARD, Router } from './router.ts'
 import type { Reads } from './store.ts'
 
-/** Time limit for answering waiting requests at the end, in milliseconds. */
+/** How long shutdown waits for pending requests to complete. */
 const LAST_ANSWERS_MS = 1000
 
 export interface MaelstromSettings {
   readonly reads: Reads
   readonly heartbeatMs: number
-  /** Each election time-out is a random time between this and twice this. */
+  /** Each election timeout is chosen at random between this value and twice this value. */
   readonly electionMs: number
 }
 
@@ -35,7 +35,7 @@ interface MaelstromNodeParts {
   readonly send: (envelope: Envelope) => void
 }
 
-/** The parts that exist once the node has its id. */
+/** The components that exist once the node has received its ID. */
 interface Joined extends Member {
   readonly id: string
   readonly router: Router
@@ -43,7 +43,7 @@ interface Joined extends Member {
 
 type Answer = (body: Body) => void
 
-/** A node of Balsa in Maelstrom's network. It answers clients and joins the cluster given by `init`. */
+/** A Balsa node in Maelstrom's network. It joins the cluster specified by `init` and serves clients. */
 export class MaelstromNode {
   readonly #parts: MaelstromNodeParts
   #joined: Joined | undefined
@@ -60,13 +60,14 @@ export class MaelstromNode {
     this.#parts = parts
   }
 
-  /** The node's own status. Undefined before its `init`. */
+  /** The node's status. Undefined before `init`. */
   get status(): ReplicaView | undefined {
     return this.#joined?.replica.view()
   }
 
   /**
-   * Handles a message. Resolves when the node is ready for the next one. After `init` it must build its replica first.
+   * Handles a message. Resolves when the node is ready for the next one; after `init`, that is once its replica is
+   * built.
    */
   async receive({ src, dest, body }: Envelope): Promise<void> {
     const { type, msg_id } = body
@@ -84,7 +85,7 @@ export class MaelstromNode {
     }
   }
 
-  /** Stops the node. Waiting requests are answered first, if that is possible in a short time. */
+  /** Stops the node, after waiting briefly for pending requests to complete. */
   async stop(): Promise<void> {
     const { clock } = this.#parts
     if (this.#unanswered > 0) {
@@ -100,7 +101,7 @@ export class MaelstromNode {
     await this.#joined?.replica.stop()
   }
 
-  /** Sends the one reply to a request. */
+  /** Returns the function that sends the single reply to a request. */
   #answerTo(client: string, self: string, request: number): Answer {
     this.#unanswered++
     return (body) => {
@@ -132,7 +133,7 @@ export class MaelstromNode {
     const members = Array.isArray(ids) ? ids.filter((each): each is string => typeof each === 'string') : []
     if (!members.includes(id))
       throw new MalformedRequest('init requires "node_ids" to include this node')
-    // Answers at once, because Maelstrom waits for this before it starts anything else.
+    // Respond immediately, because Maelstrom waits for this before it starts anything else.
     answer({ type: 'init_ok' })
     const { clock, logger, settings } = this.#parts
     const { heartbeatMs, electionMs, reads } = settings
@@ -159,13 +160,13 @@ export class MaelstromNode {
 
 interface MaelstromStreams extends Omit<MaelstromNodeParts, 'send'> {
   readonly input: Readable
-  /** The stream for messages. Nothing else may be written there. */
+  /** The stream for outgoing messages. Nothing else may be written to it. */
   readonly output: Writable
 }
 
 /**
- * Runs a node on lines of JSON until the input ends and all waiting requests are answered.
- * @throws StopError if the node has to stop by itself
+ * Runs a node on JSON lines until the input ends and all pending requests have completed.
+ * @throws StopError if the node stops on a fatal error
  */
 export async function runMaelstromNode({ input, output, ...parts }: MaelstromStreams): Promise<void> {
   const node = new MaelstromNode({

@@ -1,23 +1,23 @@
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import type { Json } from './json.ts'
 
-/** The body of a message: its type, and the fields of that type. */
+/** A message body: its type, and the fields for that type. */
 export interface Body {
   readonly [name: string]: Json | undefined
   readonly type: string
-  /** The sender's number for a request. The reply repeats it as `in_reply_to`. */
+  /** The sender's request ID. The reply echoes it as `in_reply_to`. */
   readonly msg_id?: number
   readonly in_reply_to?: number
 }
 
-/** One message of Maelstrom's network, one line of JSON. */
+/** A message in Maelstrom's network, sent as one line of JSON. */
 export interface Envelope {
   readonly src: string
   readonly dest: string
   readonly body: Body
 }
 
-/** The errors of Maelstrom that this node uses. 0 and 13 are indefinite: the operation may have happened. */
+/** The Maelstrom error codes that this node uses. 0 and 13 are indefinite: the operation may have happened. */
 export const MaelstromError = Object.freeze({
   Timeout: 0,
   NotSupported: 10,
@@ -48,7 +48,6 @@ export function parseEnvelope(line: string): Envelope | undefined {
   return isBody(parsed.body) ? (parsed as unknown as Envelope) : undefined
 }
 
-/** True if a value is the body of a message. */
 export function isBody(value: unknown): value is Body {
   if (!isRecord(value) || typeof value.type !== 'string') return false
   return [value.msg_id, value.in_reply_to].every((id) => id === undefined || typeof id === 'number')
@@ -58,12 +57,13 @@ function isRecord(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
 
-/** The body of an error. */
 export function errorBody(code: MaelstromError, text: string): Body {
   return { type: 'error', code, text }
 }
 
-/** Turns our error into one of Maelstrom's. It is definite only if the operation did not and will not happen. */
+/**
+ * Converts a Balsa error to a Maelstrom error, which is definite only if the operation did not and will not happen.
+ */
 export function errorOf({ code, message, notExecuted }: ErrorDetail): Body {
   if (!notExecuted) {
     return errorBody(code === 'TIMEOUT' ? MaelstromError.Timeout : MaelstromError.Crash, message)

@@ -5,7 +5,7 @@ import { canonicalJson, type Json } from './json.ts'
 import { errorBody, MaelstromError, MalformedRequest, type Body } from './protocol.ts'
 import { jsonBytes, read, write, type Reads, type Reply, type StoreRequest } from './store.ts'
 
-/** The requests for the store, by their type. */
+/** Parsers for store requests, by type. */
 const REQUESTS: Readonly<Record<string, (body: Body) => StoreRequest>> = Object.freeze({
   read: readRequest,
   write: writeRequest,
@@ -14,21 +14,20 @@ const REQUESTS: Readonly<Record<string, (body: Body) => StoreRequest>> = Object.
   txn: transactionRequest,
 })
 
-/** True if requests of this type are for the store. */
 export function isForStore(type: string): boolean {
   return Object.hasOwn(REQUESTS, type)
 }
 
-/** Parses a request for the store. Throws a MalformedRequest. */
+/** Parses a store request. Throws MalformedRequest if it is invalid. */
 export function parseStoreRequest(body: Body): StoreRequest {
   if (!isForStore(body.type)) throw new MalformedRequest(`"${body.type}" is not a store request`)
   return REQUESTS[body.type]!(body)
 }
 
-/** A key that is not JSON text, so that no client can use it. */
+/** Not valid JSON, so it cannot collide with a client's key. */
 const COUNTER = Buffer.from('!unique-ids')
 
-/** A value that is not JSON text, so that no key can have it. */
+/** Not valid JSON, so no client's key can hold it. */
 const NO_VALUE = Buffer.from('!')
 
 function readRequest(body: Body): StoreRequest {
@@ -38,7 +37,8 @@ function readRequest(body: Body): StoreRequest {
     execute(store, reads, reply) {
       const found = (entry: KeyEntry | undefined): void => reply.answer(readAnswer(body, entry))
       if (reads === 'log') {
-        // A compare-and-swap whose condition never holds. Its answer has the value of the key at that place in the log.
+        // A compare-and-swap whose condition never holds. Its result contains the key's value at that position in the
+        // log.
         const expected = { type: 'value', value: NO_VALUE } as const
         const operation = { type: 'cas', key, expected, newValue: NO_VALUE } as const
         write(store, operation, reply, ({ current }) => found(current))
@@ -62,7 +62,7 @@ function casRequest(body: Body): StoreRequest {
   return writing(operation, (result) => casAnswer(body, result))
 }
 
-/** Every put has its own revision, which stands for the term and the index of its entry. */
+/** Every put gets a unique revision, which stands in for the term and index of its entry. */
 function generateRequest(): StoreRequest {
   const operation = { type: 'put', key: COUNTER, value: NO_VALUE } as const
   return writing(operation, ({ revision }) => ({ type: 'generate_ok', id: revision }))
@@ -99,30 +99,30 @@ function field(body: Body, name: string): Uint8Array {
   return jsonBytes(name, value)
 }
 
-/** A part of a transaction, as Maelstrom writes it: `r` reads a list, and `append` puts a value at its end. */
+/** One operation of a Maelstrom transaction: `r` reads a list, and `append` appends a value to it. */
 type MicroOperation = readonly [type: 'r' | 'append', key: Json, value: Json]
 
-/** After this many tries, a transaction whose keys change each time is given up. */
+/** A transaction that keeps conflicting is aborted after this many attempts. */
 const MOST_TRIES = 20
 
-/** Room for the store's answer to a transaction: a few bytes for each list that it writes. */
+/** The size limit of the store's response to a transaction, which needs a few bytes per list written. */
 const ANSWER_BYTES = 64 * 1024
 
-/** The stored entry for the name of each list; undefined for a missing one. */
+/** The stored entry of each list, by name. Undefined if the list does not exist. */
 type Found = ReadonlyMap<string, KeyEntry | undefined>
-/** Lists by their names in the store. */
+/** Lists, by their key in the store. */
 type Lists = ReadonlyMap<string, readonly Json[]>
 
 /**
- * Parses a `txn`, a transaction that reads lists and appends to them. Throws a MalformedRequest.
+ * Parses a `txn`, a transaction that reads lists and appends to them. Throws MalformedRequest if it is invalid.
  *
- * The store has no append. So the leader reads the lists, and writes the longer ones on condition that none of the
- * lists has changed since. If one has, nothing was written, and the leader begins anew.
+ * The store has no append operation, so the leader reads the lists and writes the extended ones on the condition that
+ * none has changed since. If one has, nothing is written and the leader retries.
  */
 function transactionRequest({ txn }: Body): StoreRequest {
   if (!isTransaction(txn))
     throw new MalformedRequest('txn requires "txn" to be a list of ["r", key, null] and ["append", key, value]')
-  // Refuses it now if a part of it could not be stored.
+  // Reject it up front if any part of it cannot be stored.
   jsonBytes('txn', txn)
   return {
     isRead: txn.every(([type]) => type === 'r'),
@@ -145,7 +145,7 @@ function attempt(
 ): void {
   const names = [...new Set(txn.map(([, key]) => keyText(key)))]
   const commits = reads === 'log' || txn.some(([type]) => type === 'append')
-  // A transaction that commits may begin with old lists: its conditions do not hold then.
+  // A transaction that commits can start from stale lists, because its conditions then fail.
   const consistency = commits || reads === 'local' ? 'stale' : 'linearizable'
   read(store, names.map(bytes), consistency, reply, (entries) => {
     const found = new Map(names.map((name, place) => [name, entries[place]]))
@@ -160,7 +160,7 @@ function attempt(
   })
 }
 
-/** Returns the operations with what they read, and the lists to which they append. */
+/** Returns the operations with their read results, and the lists that they appended to. */
 function evaluate(
   txn: readonly MicroOperation[],
   found: Found,
@@ -177,7 +177,7 @@ function evaluate(
   return { done, longer }
 }
 
-/** Writes the longer lists if every list is still as it was found. A missing key has the revision 0. */
+/** Writes the extended lists if no list has changed since it was read. A missing key has revision 0. */
 function commitOf(found: Found, longer: Lists): Operation {
   return {
     type: 'transaction',
@@ -199,7 +199,7 @@ function commitOf(found: Found, longer: Lists): Operation {
   }
 }
 
-/** The name of a list in the store. It is not JSON text, so no list is a register of lin-kv. */
+/** A list's key in the store. It is not valid JSON, so it cannot collide with a lin-kv register. */
 function keyText(key: Json): string {
   return `!list ${canonicalJson(key)}`
 }

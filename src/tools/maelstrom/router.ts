@@ -7,12 +7,12 @@ import { errorBody, errorOf, isBody, MaelstromError, MalformedRequest, type Body
 import { parseStoreRequest } from './requests.ts'
 import type { Reads, StoreRequest } from './store.ts'
 
-/** The types of the messages between a node and the leader. */
+/** The message types exchanged between a node and the leader. */
 export const FORWARD = 'forward'
 const FORWARDED = 'forward_ok'
 const NOT_LEADING = 'forward_refused'
 
-/** Time limit for the leader's answer, in milliseconds. Longer than any client waits. */
+/** How long to wait for the leader's response. Longer than any client waits. */
 const FORWARD_MS = 10_000
 
 /** A request is sent to at most this many leaders. */
@@ -21,11 +21,11 @@ const MOST_TRIES = 4
 interface RouterParts {
   readonly self: NodeId
   readonly store: Store
-  /** The role, term and leader that this node knows. */
+  /** This node's view of its role, the term and the leader. */
   readonly status: () => RoleStatus
   readonly reads: Reads
   readonly clock: Clock
-  /** The longest time that a request waits for a leader, in milliseconds. */
+  /** How long a request waits for a leader. */
   readonly patienceMs: number
   readonly send: (to: NodeId, body: Body) => void
 }
@@ -46,17 +46,17 @@ interface Forwarded {
 }
 
 /**
- * Brings requests for the store to the leader, which is this node or one hop away. If no leader is known, a request
- * waits a moment for an election to end.
+ * Routes store requests to the leader, which is either this node or one hop away. If no leader is known, a request
+ * waits briefly for an election to finish.
  *
- * A request is repeated only if it was certainly not executed, or if it is a read. A repeated write could be applied
- * twice, because its two copies look the same.
+ * A request is retried only if it was definitely not executed, or if it is a read. A retried write could be applied
+ * twice, because its two copies are indistinguishable.
  */
 export class Router {
   readonly #parts: RouterParts
-  /** Requests that wait for a leader. */
+  /** Requests waiting for a leader. */
   readonly #held = new Map<Call, Timer>()
-  /** Requests sent to the leader, by the `msg_id` of the message to it. */
+  /** Requests forwarded to the leader, by the `msg_id` of the forwarding message. */
   readonly #forwarded = new Map<number, Forwarded>()
   #lastId = 0
   #closed = false
@@ -65,7 +65,7 @@ export class Router {
     this.#parts = parts
   }
 
-  /** Handles a client's request. Calls `done` once, with the answer. Throws a MalformedRequest. */
+  /** Handles a client request and calls `done` once with the response. Throws MalformedRequest if it is invalid. */
   submit(body: Body, done: (answer: Body) => void): void {
     const request = parseStoreRequest(body)
     const { clock, patienceMs, store, reads } = this.#parts
@@ -76,7 +76,10 @@ export class Router {
     }
   }
 
-  /** Handles a request forwarded by another node. Answers that it does not lead if so. Throws a MalformedRequest. */
+  /**
+   * Handles a request forwarded by another node, refusing it if this node is not the leader. Throws MalformedRequest
+   * if it is invalid.
+   */
   serve({ request }: Body, done: (answer: Body) => void): void {
     if (!isBody(request)) throw new MalformedRequest(`${FORWARD} requires "request"`)
     const { store, reads } = this.#parts
@@ -99,7 +102,7 @@ export class Router {
     else forwarded.call.done(unanswered(forwarded.call, from))
   }
 
-  /** Call this when the role, the term or the leader has changed. */
+  /** Call this when the role, term or leader changes. */
   statusChanged(): void {
     const { leader } = this.#parts.status()
     if (leader === undefined) return
@@ -116,7 +119,7 @@ export class Router {
     }
   }
 
-  /** Answers all waiting requests. */
+  /** Fails all pending requests. */
   close(): void {
     this.#closed = true
     for (const [call, timer] of this.#held) {
@@ -160,7 +163,7 @@ export class Router {
     this.#parts.send(leader, { type: FORWARD, msg_id: id, request: call.body })
   }
 
-  /** Tries again a request that was not executed, because `by` does not lead or no longer does. */
+  /** Retries a request that was not executed because `rejectedBy` is not, or is no longer, the leader. */
   #again(call: Call, by: NodeId): void {
     const { leader } = this.#parts.status()
     if (leader !== undefined && leader !== by && !this.#closed) this.#route(call)
@@ -183,7 +186,9 @@ export class Router {
   }
 }
 
-/** True if the request was certainly not executed because the node does not lead. Then another node can be asked. */
+/**
+ * True if the request was definitely not executed because the node is not the leader, so another node can be tried.
+ */
 function movedOn({ code, notExecuted }: ErrorDetail): boolean {
   return notExecuted && (code === 'NOT_LEADER' || code === 'UNAVAILABLE')
 }
@@ -192,7 +197,7 @@ function unavailable(text: string): Body {
   return errorBody(MaelstromError.TemporarilyUnavailable, text)
 }
 
-/** The answer for a request without a reply from the leader. A write may have happened; a read has no effect. */
+/** The response when the leader does not reply. A write may have been applied; a read has no effect. */
 function unanswered({ request }: Call, leader: NodeId): Body {
   const text = `leader ${leader} did not respond`
   return request.isRead ? unavailable(text) : errorBody(MaelstromError.Timeout, text)

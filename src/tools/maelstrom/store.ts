@@ -6,27 +6,27 @@ import { canonicalJson, JsonError, type Json } from './json.ts'
 import { MalformedRequest, type Body } from './protocol.ts'
 
 /**
- * The ways to read. `index`: confirmed by a majority (§6.4). `log`: as an entry of the log. `local`: from the entries
- * that the asked node has applied, which is not linearizable.
+ * The read modes. `index`: confirmed by a majority (§6.4). `log`: through a log entry. `local`: from the entries that
+ * the receiving node has applied, which is not linearizable.
  */
 export type Reads = 'index' | 'log' | 'local'
 export const READS: readonly Reads[] = Object.freeze(['index', 'log', 'local'])
 
-/** Receives the result of a request. Exactly one of the two is called, once. */
+/** Receives the result of a request. Exactly one of the two methods is called, once. */
 export interface Reply {
   answer(body: Body): void
   fail(detail: ErrorDetail): void
 }
 
-/** A valid request for the store. */
+/** A validated store request. */
 export interface StoreRequest {
-  /** True if it changes nothing. Then it may be executed twice. */
+  /** True if it changes nothing, and so is safe to execute twice. */
   readonly isRead: boolean
-  /** Runs it on the store of this node. */
+  /** Executes the request against this node's store. */
   readonly execute: (store: Store, reads: Reads, reply: Reply) => void
 }
 
-/** Reads keys, all at the same moment. `found` gets their entries in the same order. */
+/** Reads keys atomically. `onEntries` receives their entries in the same order. */
 export function read(
   store: Store,
   keys: readonly Uint8Array[],
@@ -41,7 +41,7 @@ export function read(
   })
 }
 
-/** Writes through the log. `written` gets the result. */
+/** Writes through the log. `onResult` receives the result. */
 export function write(
   store: Store,
   operation: Operation,
@@ -52,7 +52,7 @@ export function write(
   store.write(command, { succeed: written, fail: (detail) => reply.fail(detail) })
 }
 
-/** The bytes that stand for a value. Throws a MalformedRequest, in which `name` is the value's name. */
+/** Encodes a value as canonical JSON. Throws MalformedRequest, mentioning `name`, if it cannot be stored. */
 export function jsonBytes(name: string, value: Json): Uint8Array {
   try {
     return Buffer.from(canonicalJson(value))

@@ -3,13 +3,13 @@ import type { AddressInfo } from 'node:net'
 
 const HOST = '127.0.0.1'
 
-/** The answer to a request. The body is sent as JSON. */
+/** The body is sent as JSON. */
 export interface Answer {
   readonly status: number
   readonly body: unknown
 }
 
-/** An HTTP server for other processes of this machine: a free port of the loopback address, and JSON. */
+/** A JSON HTTP server for other local processes, listening on a free loopback port. */
 export class LoopbackServer implements AsyncDisposable {
   readonly #server: Server
 
@@ -17,7 +17,7 @@ export class LoopbackServer implements AsyncDisposable {
     this.#server = server
   }
 
-  /** @param answer gets the method and the path as one text, such as `PUT /nodes`. Must not reject */
+  /** @param handler receives the method and path as one string, such as `PUT /nodes`. Must not reject. */
   static async listen(
     answer: (asked: string, request: IncomingMessage) => Promise<Answer>,
   ): Promise<LoopbackServer> {
@@ -33,7 +33,7 @@ export class LoopbackServer implements AsyncDisposable {
     return new LoopbackServer(server)
   }
 
-  /** The `host:port` at which it listens. */
+  /** The `host:port` that the server listens on. */
   get address(): string {
     return `${HOST}:${(this.#server.address() as AddressInfo).port}`
   }

@@ -1,6 +1,6 @@
 import { realpathSync } from 'node:fs'
 
-/** True if a process with this id exists, even one of another user. */
+/** True if a process with this PID exists, even if another user owns it. */
 export function lives(pid: number): boolean {
   try {
     return process.kill(pid, 0)
@@ -9,7 +9,7 @@ export function lives(pid: number): boolean {
   }
 }
 
-/** The part of a node's own status that identifies its process. */
+/** The fields of a node's status that identify its process. */
 interface ProcessStatus {
   readonly id: string
   readonly pid: number | null
@@ -18,8 +18,8 @@ interface ProcessStatus {
 }
 
 /**
- * The process id of a node, according to the node's own status. Undefined if the answer comes from another node, from
- * one with another data directory, or from another machine.
+ * Returns a node's PID from its status. Undefined if the status came from a different node, data directory or
+ * machine.
  */
 export function processOf(
   node: { readonly id: string; readonly dataDir: string },

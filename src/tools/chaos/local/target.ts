@@ -10,16 +10,15 @@ import type { ChaosTarget, FaultKind, Slowness } from '../target.ts'
 import { untilRight } from '../waiting.ts'
 import { lives, processOf } from './processes.ts'
 
-/** Time limit for a process to end, or for a node to start, in milliseconds. */
+/** How long to wait for a process to exit or a node to start. */
 const PATIENCE_MS = 20_000
 const POLL_MS = 5
-/** Time limit for a node's status, in milliseconds. */
 const STATUS_MS = 2000
 
 /**
- * The processes of `balsa cluster start`. With `--relay`, links can be cut and made slow, and the cluster itself
- * restarts dead nodes as its children. Without a relay, nodes are restarted here by their `restartCommand`, and keep
- * running when the cluster ends. Disks cannot be filled.
+ * Targets the processes started by `balsa cluster start`. With `--relay`, links can be cut and slowed down, and the
+ * cluster restarts dead nodes as its own children. Without a relay, this class restarts nodes with their
+ * `restartCommand`, and they keep running after the cluster exits. Disks cannot be filled.
  */
 export class LocalTarget implements ChaosTarget {
   readonly nodes: readonly string[]
@@ -28,11 +27,11 @@ export class LocalTarget implements ChaosTarget {
   readonly #dir: string
   readonly #control: string | undefined
   readonly #clock: Clock
-  /** The process id of each node: from the node's own status, or because it was started here. */
+  /** Each node's PID, taken from its status or recorded when it was started here. */
   readonly #pids = new Map<string, number>()
   readonly #status: Connector['status']
   readonly #paused = new Set<string>()
-  /** The faults that the relay has now, and the change that is being sent. */
+  /** The relay's current faults, and the update in flight. */
   #faults = NO_LINK_FAULTS
   #changing: Promise<unknown> = Promise.resolve()
 
@@ -50,9 +49,9 @@ export class LocalTarget implements ChaosTarget {
   }
 
   /**
-   * Opens the cluster that is running from a directory.
-   * @param status asks a node for its status
-   * @throws FaultsError if none is running, or if a process in the file does not answer as its node
+   * Opens the cluster running in a directory.
+   * @param status fetches a node's status
+   * @throws FaultsError if no node is running, or if a process listed in `cluster.json` does not respond as that node
    */
   static async open(
     dir: string,
@@ -71,8 +70,7 @@ export class LocalTarget implements ChaosTarget {
   }
 
   /**
-   * True if a node is running. The file may be from a cluster that has ended, so its process ids may now belong to
-   * other programs.
+   * True if the node is running. `cluster.json` may be stale, in which case its PIDs may belong to other programs.
    */
   async #recognize(id: string): Promise<boolean> {
     const { pid } = this.#node(id)
@@ -83,7 +81,7 @@ export class LocalTarget implements ChaosTarget {
     )
   }
 
-  /** Asks a node for its process id. Undefined if there is no answer, or if another node answers. */
+  /** Queries a node for its PID. Undefined if there is no response, or if a different node responds. */
   async #ask(id: string): Promise<number | undefined> {
     const node = this.#node(id)
     const answer = await this.#status(node.clientAddress, STATUS_MS).catch(() => undefined)
@@ -109,7 +107,7 @@ export class LocalTarget implements ChaosTarget {
       await this.#startByHand(this.#node(id))
     } else {
       await this.#put(`/nodes/${id}/start`, {})
-      // The cluster has just written the new process id into its file.
+      // The cluster has just written the new PID to `cluster.json`.
       const { pid } = this.#node(id)
       if (pid !== null) this.#pids.set(id, pid)
     }
@@ -161,7 +159,7 @@ export class LocalTarget implements ChaosTarget {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    // If the cluster has ended, there are no links to heal.
+    // If the cluster has exited, there are no links to heal.
     await this.heal().catch(() => {})
   }
 
@@ -172,7 +170,7 @@ export class LocalTarget implements ChaosTarget {
     return node
   }
 
-  /** The process id of a node, if it is alive. If the known process has ended, asks whether the node was restarted. */
+  /** The node's PID, if it is alive. If the known process has exited, checks whether the node was restarted. */
   async #alive(id: string): Promise<number | undefined> {
     const known = this.#pids.get(id)
     return known !== undefined && lives(known) ? known : this.#ask(id)
@@ -190,7 +188,7 @@ export class LocalTarget implements ChaosTarget {
     const { id, restartCommand } = node
     const log = openSync(logFile(node), 'a')
     try {
-      // With `exec`, the process is the node itself and not a shell around it.
+      // `exec` replaces the shell, so the PID is the node's own.
       const child = spawn('sh', ['-c', `exec ${restartCommand}`], {
         detached: true,
         stdio: ['ignore', log, log],
@@ -206,9 +204,7 @@ export class LocalTarget implements ChaosTarget {
     }
   }
 
-  /**
-   * Makes one change after the other. Each request replaces all faults of the relay, so it builds on the one before.
-   */
+  /** Serializes updates. Each request replaces all of the relay's faults, so it must build on the previous one. */
   #change(next: (faults: LinkFaults) => LinkFaults): Promise<void> {
     if (this.#control === undefined) {
       return Promise.reject(
@@ -241,7 +237,7 @@ export class LocalTarget implements ChaosTarget {
     if (missing !== undefined) throw new FaultsError(`timed out waiting for ${missing}`)
   }
 
-  /** Sends a signal. Ignores the error if the process has ended meanwhile. */
+  /** Runs a function that sends a signal, ignoring the error if the process has already exited. */
   async #attempt(run: () => void): Promise<void> {
     try {
       run()
@@ -251,7 +247,7 @@ export class LocalTarget implements ChaosTarget {
   }
 }
 
-/** The path of the log that `balsa cluster start` gives a node. */
+/** The path of the log file that `balsa cluster start` creates for a node. */
 function logFile({ id, dataDir }: LocalNode): string {
   return join(dirname(dataDir), `${id}.log`)
 }
@@ -266,16 +262,16 @@ interface LocalNode {
   readonly restartCommand: string
 }
 
-/** The content of `cluster.json`, which `balsa cluster start` writes into its directory. */
+/** The contents of `cluster.json`, which `balsa cluster start` writes to its directory. */
 interface LocalClusterFile {
-  /** The `host:port` at which the relay takes commands. Undefined if the cluster was started without `--relay`. */
+  /** The `host:port` of the relay's control API. Undefined if the cluster was started without `--relay`. */
   readonly control: string | undefined
   readonly nodes: readonly LocalNode[]
 }
 
 /**
  * Reads `DIR/cluster.json`, whose format is public.
- * @throws FaultsError if the file is missing or not valid
+ * @throws FaultsError if the file is missing or invalid
  */
 function readLocalCluster(dir: string): LocalClusterFile {
   const path = join(dir, 'cluster.json')

@@ -7,14 +7,14 @@ import type { Relay } from './relay.ts'
 const MOST_BYTES = 64 * 1024
 
 /**
- * Lets other processes on this machine control the relay.
+ * Lets other local processes control the relay.
  *
- * - `GET /faults`, `PUT /faults`: all link faults, as JSON. A PUT is answered once they are in force.
- * - `PUT /nodes/n2/start`: the owner of the cluster restarts a dead node as its own child.
+ * - `GET /faults`, `PUT /faults`: all link faults, as JSON. A PUT returns once they are in effect.
+ * - `PUT /nodes/n2/start`: the process that owns the cluster restarts a dead node as its own child.
  *
- * It uses PUT and not POST, because a web page cannot send a PUT to another origin without permission.
+ * It uses PUT rather than POST because a web page cannot send a cross-origin PUT without permission.
  *
- * @param start restarts a dead node. Throws a FaultsError if that is not possible
+ * @param start restarts a dead node, or throws a FaultsError
  */
 export function listenForFaults(
   relay: Relay,

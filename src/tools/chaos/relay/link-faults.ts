@@ -1,11 +1,11 @@
 import { FaultsError } from '../faults-error.ts'
 import type { Slowness } from '../target.ts'
 
-/** All faults of the links between nodes. Setting them replaces the ones before. */
+/** The complete set of link faults. Setting it replaces the previous set. */
 export interface LinkFaults {
   /** Everything that `from` sends to `to` is held back. The other direction is not affected. */
   readonly cuts: readonly (readonly [from: string, to: string])[]
-  /** For each slow node: the slowness of all its links, in both directions. */
+  /** The slowdown of each slow node, applied to all its links in both directions. */
   readonly slow: Readonly<Record<string, Slowness>>
 }
 
@@ -22,7 +22,7 @@ export interface LinkState {
 
 /**
  * The state of the link from one node to another under these faults. If both nodes are slow, their delays add up and
- * the lower bandwidth counts.
+ * the lower bandwidth applies.
  */
 export function linkState(faults: LinkFaults, from: string, to: string): LinkState {
   const ends = [faults.slow[from], faults.slow[to]].filter((end) => end !== undefined)
@@ -35,7 +35,7 @@ export function linkState(faults: LinkFaults, from: string, to: string): LinkSta
 }
 
 /**
- * Checks faults that came as JSON from another process.
+ * Validates faults received as JSON from another process.
  * @throws FaultsError
  */
 export function parseLinkFaults(value: unknown, nodes: readonly string[]): LinkFaults {
@@ -58,8 +58,8 @@ export function parseLinkFaults(value: unknown, nodes: readonly string[]): LinkF
 }
 
 /**
- * Checks that a value is a valid Slowness.
- * @throws FaultsError that names the wrong field
+ * Asserts that a value is a valid Slowness.
+ * @throws FaultsError naming the invalid field
  */
 export function checkSlowness(how: unknown, place: string): asserts how is Slowness {
   const { delayMs, lossRate, mbitPerSecond = 1 } = (how ?? {}) as Partial<Record<keyof Slowness, unknown>>

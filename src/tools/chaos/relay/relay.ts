@@ -5,10 +5,10 @@ import { type LinkFaults, linkState, NO_LINK_FAULTS, type LinkState } from './li
 const HOST = '127.0.0.1'
 
 export interface RelayOptions {
-  /** For each node id, the port on 127.0.0.1 at which the node listens for its peers. */
+  /** Maps each node ID to the port on 127.0.0.1 where the node listens for peers. */
   readonly nodes: ReadonlyMap<string, number>
   readonly clock?: Clock
-  /** Uniform in [0, 1). Decides which packets are lost. */
+  /** Returns a uniform number in [0, 1). Determines which packets are lost. */
   readonly random?: () => number
 }
 
@@ -17,14 +17,14 @@ interface Connection {
   readonly from: string
   readonly to: string
   readonly near: Socket
-  /** Undefined while a cut prevents the connection to the other node. */
+  /** Undefined while a cut prevents connecting to the destination node. */
   flows: readonly Flow[] | undefined
 }
 
 /**
- * Connects the nodes of a cluster on one machine, and injects faults into their links. It needs no special rights. It
- * has a separate port for each pair of caller and peer, so it knows who is calling whom. One node of a pair opens the
- * connection and both use it. A cut of one direction holds back only that direction.
+ * A TCP proxy that connects the nodes of a local cluster and injects faults into their links. It needs no special
+ * privileges. Each (caller, peer) pair gets its own port, so the relay knows both ends of every connection. One node
+ * of a pair opens the connection and both use it. A one-way cut holds back only that direction.
  */
 export class Relay {
   readonly #options: RelayOptions
@@ -32,7 +32,7 @@ export class Relay {
   readonly #random: () => number
   readonly #servers = new Map<string, Server>()
   readonly #connections = new Set<Connection>()
-  /** The line for each sender and receiver, no matter which of them opened the connection. */
+  /** One link per (sender, receiver) pair, regardless of which side opened the connection. */
   readonly #lines = new Map<string, Line>()
   #faults = NO_LINK_FAULTS
 
@@ -42,7 +42,7 @@ export class Relay {
     this.#random = options.random ?? Math.random
   }
 
-  /** Starts a relay. Resolves when it listens on all its ports. */
+  /** Starts a relay. Resolves once it is listening on all its ports. */
   static async listen(options: RelayOptions): Promise<Relay> {
     const relay = new Relay(options)
     const ids = [...options.nodes.keys()]
@@ -74,7 +74,7 @@ export class Relay {
     return this.#faults
   }
 
-  /** Replaces all faults. They are in force when this returns. */
+  /** Replaces all faults. They take effect before this returns. */
   setFaults(faults: LinkFaults): void {
     this.#faults = faults
     for (const line of this.#lines.values()) line.changed()
@@ -85,7 +85,7 @@ export class Relay {
     return this.close()
   }
 
-  /** Stops listening and ends all connections. */
+  /** Stops listening and closes all connections. */
   async close(): Promise<void> {
     const closed = [...this.#servers.values()].map(
       (server) => new Promise<void>((resolve) => server.close(() => resolve())),
@@ -120,7 +120,7 @@ export class Relay {
     const { from, to, near } = connection
     const there = () => linkState(this.#faults, from, to)
     const back = () => linkState(this.#faults, to, from)
-    // Connecting needs packets in both directions.
+    // The TCP handshake needs both directions.
     if (there().cut || back().cut) return
     const port = this.#options.nodes.get(to)!
     const far = connect({ host: HOST, port, allowHalfOpen: true, noDelay: true })
@@ -133,11 +133,10 @@ export class Relay {
   }
 }
 
-/** A sender has to wait if it has more bytes than this on their way through a slow link. */
+/** A sender is paused while it has more than this many bytes in flight on a slow link. */
 const MOST_HELD_BYTES = 4 * 1024 * 1024
-/** The size of a packet in bytes. */
 const PACKET_BYTES = 1460
-/** TCP waits at least this long before it resends a lost packet. Later packets wait for it. In milliseconds. */
+/** TCP's minimum retransmission timeout. Later packets wait behind the lost one. */
 const RETRANSMISSION_MS = 200
 
 interface FlowOptions {
@@ -145,30 +144,30 @@ interface FlowOptions {
   readonly to: Socket
   /** The current state of the link. */
   readonly state: () => LinkState
-  /** The bandwidth, shared with all other connections in this direction. */
+  /** Provides the bandwidth, which all connections in this direction share. */
   readonly line: Line
   readonly clock: Clock
-  /** Uniform in [0, 1). */
+  /** Returns a uniform number in [0, 1). */
   readonly random: () => number
 }
 
-/** Bytes, or how the connection ends. */
+/** Data, or the way the connection closes. */
 type Sent = Buffer | 'end' | 'destroy'
 
 interface Held {
-  /** The earliest time of delivery. */
+  /** The earliest delivery time. */
   readonly at: number
   readonly what: Sent
 }
 
 /**
- * One direction of a connection. As in TCP, bytes arrive in order or not at all. So a lost packet only causes a delay.
- * A cut holds back everything, even the end of the connection, until it heals. Then the bytes arrive late, as after a
- * real partition that was shorter than TCP's time-out.
+ * One direction of a connection. As in TCP, bytes arrive in order or not at all, so a lost packet only causes a
+ * delay. A cut holds back everything, even the close, until it heals. The bytes then arrive late, as they would after
+ * a real partition shorter than TCP's timeout.
  */
 class Flow implements Sender {
   readonly #options: FlowOptions
-  /** Data that the line has no room for yet. Nothing more is read meanwhile. */
+  /** Data waiting for room on the link. Reading is paused until it is sent. */
   readonly #unsent: Sent[] = []
   readonly #held: Held[] = []
   #heldBytes = 0
@@ -200,7 +199,7 @@ class Flow implements Sender {
     else from.resume()
   }
 
-  /** Called by the line when it has room for the next bytes, or for the end of the connection. */
+  /** Called by the link when it has room for the next bytes, or for the close. */
   send(mostBytes: number, passedAt: (bytes: number) => number): boolean {
     const next = this.#unsent.shift()
     if (next === undefined) return false
@@ -225,7 +224,7 @@ class Flow implements Sender {
     const { random, state } = this.#options
     const { delayMs, lossRate } = state()
     const size = typeof what === 'string' ? 0 : what.length
-    // These bytes may be several packets. They are late if any packet is lost.
+    // The chunk may span several packets. It is delayed if any of them is lost.
     const isLost = lossRate > 0 && random() < 1 - (1 - lossRate) ** Math.max(1, size / PACKET_BYTES)
     const at = passedAt + delayMs + (isLost ? RETRANSMISSION_MS : 0)
     this.#held.push({ at: Math.max(at, this.#held.at(-1)?.at ?? 0), what })
@@ -269,7 +268,7 @@ class Flow implements Sender {
   }
 }
 
-/** The size of the queue before a slow line, like that of a router, in milliseconds of its bandwidth. */
+/** The queue of a slow link, like a router's, holds this many milliseconds' worth of its bandwidth. */
 const QUEUE_MS = 200
 /** Converts Mbit/s to bytes per millisecond. */
 const BYTES_A_MILLISECOND = 125
@@ -277,22 +276,23 @@ const BYTES_A_MILLISECOND = 125
 /** A connection that has bytes to send. */
 interface Sender {
   /**
-   * Puts the next bytes on the line.
-   * @param passedAt reserves the line for this number of bytes, and returns the time when they will have passed
+   * Puts the next bytes on the link.
+   * @param passedAt reserves the link for that many bytes and returns the time at which they will have been
+   *   transmitted
    * @returns false if there was nothing to send
    */
   send(mostBytes: number, passedAt: (bytes: number) => number): boolean
 }
 
 /**
- * One direction between two nodes, with one bandwidth for all connections. They take turns and send a packet each. Data
- * that does not fit into the queue stays with its sender, which TCP slows down.
+ * One direction between two nodes, whose bandwidth is shared by all connections. They take turns sending one packet
+ * each. Data that does not fit in the queue stays with its sender, which TCP then slows down.
  */
 export class Line {
   readonly #clock: Clock
   readonly #mbitPerSecond: () => number
   readonly #waiting = new Set<Sender>()
-  /** The time when everything on the line will have passed. */
+  /** The time at which everything on the link will have been transmitted. */
   #freeAt = 0
   #timer: Timer | undefined
 
@@ -313,7 +313,7 @@ export class Line {
     this.#waiting.delete(sender)
   }
 
-  /** Lets senders use the free room. Also call this when the bandwidth may have changed. */
+  /** Hands the available capacity to waiting senders. Also call this when the bandwidth may have changed. */
   changed(): void {
     this.#timer?.cancel()
     this.#timer = undefined
@@ -324,7 +324,7 @@ export class Line {
       this.#freeAt = Math.max(this.#freeAt, now) + bytes / width
       return this.#freeAt
     }
-    // A sender goes to the end of the queue after each turn.
+    // Round robin: a sender moves to the back of the queue after each turn.
     for (const sender of this.#waiting) {
       const wait = this.#freeAt - now - QUEUE_MS
       if (wait > 0) {

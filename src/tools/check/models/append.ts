@@ -10,15 +10,15 @@ export interface AppendOutput {
   readonly value?: string
 }
 
-/** `text` is undefined for a text that no get of the history shows, and null if it can be any text. */
+/** `text` is undefined for a string that no get in the history observes, and null if it could be any string. */
 interface State {
   readonly text: string | undefined | null
 }
 
-/** A text under a key with get, put and append, empty at first. */
+/** A string under a key, initially empty, with get, put and append. */
 export const appendModel: Model<State, AppendInput, AppendOutput> = Object.freeze(modelWith(() => true))
 
-/** @param seen tells whether a get of the history shows a text with this beginning */
+/** @param isObserved whether any get in the history returned a string with this prefix */
 function modelWith(seen: (text: string) => boolean): Model<State, AppendInput, AppendOutput> {
   const unseen: State = Object.freeze({ text: undefined })
   return {
@@ -33,11 +33,11 @@ function modelWith(seen: (text: string) => boolean): Model<State, AppendInput, A
         return output.value === state.text ? state : undefined
       }
       if (input.op === 'append' && state.text === null) return state
-      // If no get shows the text, none shows it with more appended.
+      // If no get observes the string, none observes it with more appended.
       if (input.op === 'append' && state.text === undefined) return output === undefined ? undefined : state
       const text = input.op === 'put' ? input.value : state.text + input.value
       if (seen(text)) return { text }
-      // If the outcome is unknown and no get shows the text, the operation need not have happened.
+      // If the outcome is unknown and no get observes the string, the operation need not have happened.
       return output === undefined ? undefined : unseen
     },
 
@@ -68,7 +68,7 @@ function modelWith(seen: (text: string) => boolean): Model<State, AppendInput, A
   }
 }
 
-/** Tells whether a text is the beginning of one of these, by binary search. */
+/** Returns a function that tests, by binary search, whether a string is a prefix of one of these. */
 function prefixesOf(texts: readonly string[]): (text: string) => boolean {
   const sorted = [...new Set(texts)].sort()
   return (text) => {

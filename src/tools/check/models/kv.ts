@@ -1,6 +1,6 @@
 import type { Model, Operation, WholeProblem } from '../types.ts'
 
-/** An entry in the answer of a get or a failed cas. Missing fields are not checked. */
+/** An entry in the response to a get or a failed cas. Missing fields are not checked. */
 export interface KvEntry {
   readonly value: string
   readonly modRevision?: number
@@ -18,57 +18,57 @@ export type KvInput =
   | { readonly op: 'delete' }
   | { readonly op: 'cas'; readonly expected: KvExpectation; readonly value: string }
 
-/** An answer. Missing fields are not checked, except for the entry of a get and the success of a cas or delete. */
+/** A response. Missing fields are not checked, except for the entry of a get and the success of a cas or delete. */
 export interface KvOutput {
-  /** The store's revision: that of a write, or the one that a read shows. */
+  /** The store's revision: the one a write created, or the one a read observed. */
   readonly revision?: number
-  /** For a get. Null if there was no such key. */
+  /** For a get. Null if the key did not exist. */
   readonly entry?: KvEntry | null
-  /** For a delete. False if there was no such key. */
+  /** For a delete. False if the key did not exist. */
   readonly deleted?: boolean
   /** For a cas. False if the condition did not hold. */
   readonly succeeded?: boolean
-  /** For a failed cas: the current entry. Null if there was no such key. */
+  /** For a failed cas: the current entry. Null if the key did not exist. */
   readonly current?: KvEntry | null
 }
 
-/** A revision that is known exactly, or only known to be between two others. */
+/** A revision that is either known exactly or known to lie between two bounds. */
 interface Revision {
-  /** The revision if `exact`, else a lower bound: the revision is greater than this. */
+  /** The revision if `exact`; otherwise an exclusive lower bound. */
   readonly value: number
   readonly exact: boolean
-  /** An upper bound: the revision is less than this. */
+  /** An exclusive upper bound. */
   readonly below: number
 }
 
 /** The entry of a key. */
 interface KvRecord {
   readonly value: string
-  /** Undefined if not known. */
+  /** Undefined if unknown. */
   readonly version: number | undefined
   /** Equal to `modified` while the version is 1. */
   readonly created: Revision
   readonly modified: Revision
 }
 
-/** An entry of which nothing is known. */
+/** An entry about which nothing is known. */
 const ANYTHING = 'anything'
 
-/** A key and, as far as its own operations tell, the store's revision. */
+/** The state of a key, and what its own operations reveal about the store's revision. */
 interface KvState {
-  /** The store's revision is this or more. */
+  /** An inclusive lower bound on the store's revision. */
   readonly floor: number
-  /** Undefined if there is no such key. */
+  /** Undefined if the key does not exist. */
   readonly record: KvRecord | typeof ANYTHING | undefined
 }
 
 /**
- * One key of a store with revisions, with answers like Balsa's. A put increases the store's revision by one and answers
- * with it. A get answers with the value and the revisions at which the key was created and last changed, or with
- * nothing. The key is absent at first. Missing fields of an answer are not checked.
+ * One key of a store with revisions that responds like Balsa. A put increments the store's revision and returns it. A
+ * get returns the value and the revisions at which the key was created and last changed, or nothing. The key is
+ * initially absent. Fields missing from a response are not checked.
  *
- * The store's revision never goes back, so each answer limits the later ones. The revision of a write with an unknown
- * outcome stays open until an answer shows it.
+ * The store's revision never decreases, so each response constrains later ones. The revision of a write with an
+ * unknown outcome is undetermined until a response reveals it.
  */
 export const kvModel: Model<KvState, KvInput, KvOutput> = Object.freeze({
   name: 'kv',
@@ -85,7 +85,7 @@ export const kvModel: Model<KvState, KvInput, KvOutput> = Object.freeze({
         if (output?.deleted === false) {
           return raise(observe(state, null), output.revision)
         }
-        // The answer does not say if there was such a key.
+        // The response does not say whether the key existed.
         if (output !== undefined && output.deleted === undefined && state.record === undefined) return state
         return state.record === undefined ? undefined : change(state, undefined, output?.revision)
       case 'cas':
@@ -133,13 +133,13 @@ function show({ value, exact, below }: Revision): string {
   return exact ? `${value}` : `>${value}<${below}`
 }
 
-/** Raises the store to this revision. Returns undefined if the store is already beyond it. */
+/** Advances the store to this revision. Returns undefined if the store is already past it. */
 function raise(state: KvState | undefined, revision: number | undefined): KvState | undefined {
   if (state === undefined || revision === undefined || revision === state.floor) return state
   return revision < state.floor ? undefined : { ...state, floor: revision }
 }
 
-/** Adds what an answer shows of the key. Returns undefined if it contradicts the state. */
+/** Refines the state with the entry in a response. Returns undefined if they contradict each other. */
 function observe(state: KvState, seen: KvEntry | null): KvState | undefined {
   const { floor, record } = state
   if (record === ANYTHING) return { floor, record: seen === null ? undefined : firstSeen(seen) }
@@ -152,7 +152,7 @@ function observe(state: KvState, seen: KvEntry | null): KvState | undefined {
   created = created && settle(created, seen.createRevision)
   if (modified === undefined || created === undefined) return undefined
   if (modified === record.modified && created === record.created && version === record.version) return state
-  // Each change of the key took at least one revision.
+  // Each change to the key used up at least one revision.
   const areTold = modified.exact && created.exact && !isNotAsked(modified) && !isNotAsked(created)
   if (areTold && modified.value - created.value < (version ?? 1) - 1) return undefined
   const settled = version === 1 && created.exact ? created : modified
@@ -161,17 +161,17 @@ function observe(state: KvState, seen: KvEntry | null): KvState | undefined {
   return { floor: risen, record: { value: record.value, version, created: creation, modified: settled } }
 }
 
-/** The record after the first answer that shows it. */
+/** The record as first observed in a response. */
 function firstSeen({ value, version, createRevision, modRevision }: KvEntry): KvRecord {
   const modified = modRevision === undefined ? UNKNOWN : known(modRevision)
   const created = createRevision === undefined ? UNKNOWN : known(createRevision)
   return { value, version, modified, created: version === 1 ? modified : created }
 }
 
-/** A revision of which nothing is known. */
+/** A revision about which nothing is known. */
 const UNKNOWN: Revision = Object.freeze({ value: 0, exact: false, below: Infinity })
 
-/** Combines a revision with the one in an answer, if any. Returns undefined if they contradict each other. */
+/** Reconciles a revision with the one in a response, if any. Returns undefined if they contradict each other. */
 function settle(revision: Revision, told: number | undefined): Revision | undefined {
   if (told === undefined) return revision
   if (revision.exact) return revision.value === told ? revision : undefined
@@ -204,7 +204,7 @@ function write(state: KvState, value: string, revision: number | undefined): KvS
   return change(state, (at) => ({ value, version, created, modified: at }), revision)
 }
 
-/** Limits the revision of a record's creation: each change between it and this revision took at least one revision. */
+/** Bounds a record's creation revision: each change between it and `revision` used up at least one revision. */
 function boundedBy({ created, version }: KvRecord, revision: number | undefined): Revision {
   if (created.exact || revision === undefined) return created
   return { ...created, below: Math.min(created.below, revision - (version ?? 1) + 1) }
@@ -221,7 +221,7 @@ function compareAndSwap(
   output: KvOutput | undefined,
 ): KvState | undefined {
   if (output?.succeeded === false) {
-    // If the key can have any state, an answer without an entry says nothing about it.
+    // If the key could be in any state, a response without an entry reveals nothing about it.
     if (state.record === ANYTHING && output.current === undefined) return raise(state, output.revision)
     const seen = output.current === undefined ? state : observe(state, output.current)
     return seen && holding(seen, expected) !== seen ? raise(seen, output.revision) : undefined
@@ -231,8 +231,8 @@ function compareAndSwap(
 }
 
 /**
- * The state in which the condition holds. This is the given state if the condition certainly holds, a state with a more
- * definite revision if it may hold, and undefined if it cannot hold.
+ * Returns the state in which the condition holds: the given state if it definitely holds, a state with a more precise
+ * revision if it may hold, and undefined if it cannot hold.
  */
 function holding(state: KvState, expected: KvExpectation): KvState | undefined {
   if ('absent' in expected) return observe(state, null)
@@ -243,11 +243,11 @@ function holding(state: KvState, expected: KvExpectation): KvState | undefined {
 }
 
 /**
- * Checks the store's revisions over all keys, in one pass over the history. An operation must answer with at least the
- * revision of every operation that had returned before it was called, and a write with a higher one. Two writes may
- * have the same revision only if they are parts of one request.
+ * Checks the store's revisions across all keys, in one pass over the history. An operation must return at least the
+ * revision of every operation that returned before it was called, and a write must return a higher one. Two writes
+ * may share a revision only if they are part of the same request.
  *
- * If this holds and every key is linearizable by itself, the whole store is. The revisions give the order.
+ * If this holds and every key is linearizable on its own, so is the whole store: the revisions give the order.
  *
  * @returns at most one problem of each kind, because one bad revision contradicts many others
  */
@@ -314,16 +314,18 @@ function told({ key, process, input, output }: KvOperation): string {
 
 type KvOperation = Operation<KvInput, KvOutput>
 
-/** Stands for all revisions that no operation asks about. */
+/** Stands in for all revisions that no operation refers to. */
 const NOT_ASKED: Revision = Object.freeze({ value: -1, exact: true, below: 0 })
 
-/** Versions from here on may be merged. The first is special, because its revision is that of the creation. */
+/**
+ * Versions from this one up may be merged. Version 1 is special, because its revision is also the creation revision.
+ */
 const FIRST_MERGED_VERSION = 2
 
 /**
- * Merges the states of a key that these operations cannot tell apart. Returns the operations, with one value in place
- * of all values that none of them asks about, and a function that does the same to the revisions and versions of a
- * state.
+ * Merges the states of a key that these operations cannot distinguish. Returns the operations, with a single
+ * placeholder for all values that none of them refers to, and a function that does the same for a state's revisions
+ * and versions.
  */
 function focusKv(operations: readonly KvOperation[]): {
   readonly operations: readonly KvOperation[]
@@ -336,12 +338,13 @@ function focusKv(operations: readonly KvOperation[]): {
   const conditions = ascending(expected.map((each) => ('modRevision' in each ? each.modRevision : undefined)))
   const modified = ascending([...conditions, ...seen.map(({ modRevision }) => modRevision)])
   const either = ascending([...created, ...modified])
-  // If an answer has a creation but no version, the version is needed to check whether that creation is possible.
+  // If a response has a creation revision but no version, the version is needed to check that the revision is
+  // possible.
   const isVersionNeeded = seen.some((each) => each.createRevision !== undefined && each.version === undefined)
   const newest = Math.max(FIRST_MERGED_VERSION, ...seen.map(({ version = 0 }) => version + 1))
   const highest = isVersionNeeded ? Infinity : newest
 
-  // If every answer has the creation of its entry, no answer can show an entry with another creation.
+  // If every response includes its entry's creation revision, none can show an entry with a different one.
   const isCreationTold = seen.every((each) => each.createRevision !== undefined)
 
   const simplifyRecord = (record: KvRecord): KvRecord => {
@@ -368,12 +371,12 @@ function focusKv(operations: readonly KvOperation[]): {
   }
 }
 
-/** The numbers in order, each once. */
+/** The distinct numbers, in ascending order. */
 function ascending(values: readonly (number | undefined)[]): number[] {
   return [...new Set(values)].filter((value) => value !== undefined).sort((a, b) => a - b)
 }
 
-/** Merges a revision with others that the asked ones cannot tell apart from it. `asked` is in ascending order. */
+/** Merges a revision with those that the `referenced` ones (in ascending order) cannot distinguish from it. */
 function merge(revision: Revision, asked: readonly number[]): Revision {
   if (revision === NOT_ASKED) return revision
   const low = revision.exact ? revision.value - 1 : revision.value
@@ -387,7 +390,6 @@ function merge(revision: Revision, asked: readonly number[]): Revision {
     : { value: first - 1, exact: false, below }
 }
 
-/** True if no operation asks about this revision. */
 function isNotAsked(revision: Revision): boolean {
   return revision === NOT_ASKED
 }
@@ -402,7 +404,7 @@ function mergeValues(operations: readonly KvOperation[], asked: ReadonlySet<stri
   })
 }
 
-/** A key-value operation in a few words. A revision is written with an `@` before it. */
+/** Describes a key-value operation in a few words. Revisions are prefixed with `@`. */
 function describeKv(input: KvInput, output: KvOutput | undefined): string {
   const answer = output === undefined ? ' → ?' : ''
   const at = output?.revision === undefined ? '' : ` → @${output.revision}`
@@ -421,7 +423,7 @@ function describeKv(input: KvInput, output: KvOutput | undefined): string {
   }
 }
 
-/** The state of a key in words that continue "then the key". */
+/** Describes the state of a key, completing the phrase "the key ...". */
 function describeKvState({ record }: KvState): string {
   if (!record) return 'is absent'
   if (record === ANYTHING) return 'may hold anything'

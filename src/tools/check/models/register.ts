@@ -1,6 +1,6 @@
 import type { Model, Operation } from '../types.ts'
 
-/** The value of a register. Null if nothing was written yet. */
+/** The value of a register. Null if nothing has been written yet. */
 export type RegisterValue = string | number | boolean | null
 
 export type RegisterInput =
@@ -11,11 +11,11 @@ export type RegisterInput =
 export interface RegisterOutput {
   /** Only for a read. */
   readonly value?: RegisterValue
-  /** For a cas. False if the register had another value than the expected one. */
+  /** For a cas. False if the register did not hold the expected value. */
   readonly succeeded?: boolean
 }
 
-/** Stands for all values that no operation asks about. It is not a RegisterValue, so it cannot be confused with one. */
+/** Stands in for all values that no operation refers to. It is not a RegisterValue, so it cannot collide with one. */
 const OTHER: unique symbol = Symbol('another value')
 
 /** The state of a register with an unknown value. */
@@ -23,7 +23,7 @@ const ANYTHING: unique symbol = Symbol('anything')
 
 type State = RegisterValue | typeof OTHER | typeof ANYTHING
 
-/** One register with read, write and compare-and-swap, which holds null at first. */
+/** A single register with read, write and compare-and-swap, initially null. */
 export const registerModel: Model<State, RegisterInput, RegisterOutput> = Object.freeze({
   name: 'register',
   initial: null,
@@ -39,7 +39,7 @@ export const registerModel: Model<State, RegisterInput, RegisterOutput> = Object
         return input.value
       case 'cas':
         if (state === ANYTHING) return output?.succeeded === false ? state : input.value
-        // With an unknown outcome, it takes effect only if it succeeds.
+        // A cas with an unknown outcome takes effect only if it succeeds.
         if ((output?.succeeded ?? true) !== (state === input.expected)) return undefined
         return state === input.expected ? input.value : state
     }
