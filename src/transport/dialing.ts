@@ -10,16 +10,16 @@ import { NODE_HEADER, nodeHeaderOf } from './hello.ts'
 import type { PeerIdentity } from './transport.ts'
 
 /**
- * A node may send this many bytes before the other has read them. HTTP/2's default of 64 KiB would be slow on long links. Much
- * more than this does not fit into the system's buffers.
+ * The number of bytes that a node may send before its peer has read them. HTTP/2's default of 64 KiB would be slow on
+ * high-latency links, and much more than this would not fit in the OS buffers.
  */
 export const PEER_WINDOW_BYTES = 1024 * 1024
 
 /**
- * The keepalive of connections between nodes. Both ends send pings. So they notice within one and a half election time-outs
- * that a connection is dead, even if nobody resets it: packets are dropped, or the other process is paused.
+ * Keepalive options for peer connections. Both ends send pings, so they detect a dead connection within 1.5 election
+ * timeouts even if it is never reset, as when packets are dropped or the other process is paused.
  *
- * @param electionMs the election time-out, in milliseconds
+ * @param electionMs the election timeout, in milliseconds
  */
 export function peerKeepalive(electionMs: number, clock: Clock): KeepaliveOptions {
   return { everyMs: Math.ceil(electionMs / 2), timeoutMs: electionMs, clock }
@@ -28,7 +28,7 @@ export function peerKeepalive(electionMs: number, clock: Clock): KeepaliveOption
 /**
  * The options for connections from `self` to other nodes.
  *
- * @param electionMs the election time-out, in milliseconds
+ * @param electionMs the election timeout, in milliseconds
  * @param tls default: no TLS
  */
 export function peerDialOptions(
@@ -47,7 +47,7 @@ export function peerDialOptions(
   }
 }
 
-/** Opens streams to other nodes, each on a connection of its own. The transport decides when to dial again. */
+/** Opens streams to other nodes, each on its own connection. The transport decides when to redial. */
 export function dialPeers(options: DialOptions): Dial {
   return (address, path, listener) => new DialedStream(address, path, options, listener)
 }

@@ -18,16 +18,16 @@ import {
   type LocalIdentity,
 } from './hello.ts'
 
-/** Messages are combined into one frame up to about this many bytes. */
+/** Messages are batched into one frame up to about this many bytes. */
 const FULL_FRAME_BYTES = 4 * 1024 * 1024
 
 /** A stream with more unsent bytes than this is closed. */
 export const MAX_UNSENT_BYTES = 32 * 1024 * 1024
 
-/** The most reasons that are remembered for a peer: one for each address at which it may be. */
+/** The maximum number of reasons remembered per peer: one for each of its possible addresses. */
 const MOST_REASONS = 4
 
-/** The part of a logger that a transport needs. A pino logger fits. */
+/** The logger methods that a transport needs. Compatible with pino. */
 export interface TransportLogger {
   info(fields: object, message: string): void
   warn(fields: object, message: string): void
@@ -39,19 +39,19 @@ export interface PeerStreamsOptions {
   readonly handler: TransportHandler
   readonly logger: TransportLogger
   readonly clock: Clock
-  /** The longest time for the Hellos, in milliseconds. */
+  /** The timeout for the Hello exchange, in milliseconds. */
   readonly handshakeMs: number
-  /** While a long frame arrives, its sender is told so at this interval, in milliseconds. */
+  /** The interval between keepalives sent to a peer while a large frame is arriving from it, in milliseconds. */
   readonly keepaliveMs: number
   readonly maxUnsentBytes: number
   /**
-   * A node that this node dials is up, at `address` unless that is empty. `anew`: the open stream to it belongs to a process that
-   * no longer exists.
+   * Called when a node that this node dials reports that it is up, at `address` unless that is empty. `hasRestarted`
+   * means that the open stream to it belongs to a process that no longer exists.
    */
   knocked(id: NodeId, anew: boolean, address: string): void
-  /** Both sides have admitted each other. The peer is at `address`, unless that is undefined. */
+  /** Called when both sides have admitted each other. `address` is the peer's address, if known. */
   met(id: NodeId, address: string | undefined): void
-  /** A stream to or from a peer has ended. `opened`: it was open before. */
+  /** Called when a stream to or from a peer has ended. `opened` is true if it had been open. */
   ended(
     stream: PeerStream,
     id: NodeId | undefined,
@@ -59,17 +59,19 @@ export interface PeerStreamsOptions {
   ): void
 }
 
-/** The streams to all peers, at most one open stream for each. */
+/** The streams to all peers, with at most one open stream per peer. */
 export class PeerStreams {
   readonly options: PeerStreamsOptions
   readonly #open = new Map<NodeId, PeerStream>()
   readonly #admitting = new Map<NodeId, PeerStream>()
   readonly #streams = new Set<PeerStream>()
-  /** Say for each peer whether a keepalive is due. */
+  /** Per-peer keepalive throttles. */
   readonly #throttles = new Map<NodeId, () => boolean>()
-  /** The reasons that were reported for each peer that is not connected. Each address that is tried may give another one. */
+  /**
+   * The reasons already reported for each disconnected peer. Each address that is tried may yield a different one.
+   */
   readonly #reported = new Map<NodeId, readonly string[]>()
-  /** The last reason reported for any node outside the list of peers. One field for all of them, so that it cannot grow. */
+  /** The last reason reported for any node outside the peer list. They share one field to keep memory bounded. */
   #reportedStranger = ''
   #closed = false
 
@@ -77,7 +79,7 @@ export class PeerStreams {
     this.options = options
   }
 
-  /** Begins a stream, dialled or accepted. */
+  /** Starts a dialed or accepted stream. */
   begin(expected: Expected, open: OpenStream): PeerStream {
     const stream = new PeerStream(this, expected, open)
     this.#streams.add(stream)
@@ -85,8 +87,8 @@ export class PeerStreams {
   }
 
   /**
-   * Sends the messages to each peer in as few frames as the size limit allows. Drops those to peers that are not
-   * connected.
+   * Sends the messages to each peer in as few frames as the size limit allows. Messages to disconnected peers are
+   * dropped.
    */
   send(messages: readonly Message[]): void {
     for (let rest = messages; rest.length > 0;) {
@@ -106,14 +108,14 @@ export class PeerStreams {
   }
 
   /**
-   * Tells every connected peer how much of the log is on this disk. Messages say so too, but followers send each other
-   * none.
+   * Reports to every connected peer how much of the log is on this node's disk. Regular frames carry this too, but
+   * followers do not send each other any.
    */
   announce(): void {
     for (const stream of this.#open.values()) this.#announceTo(stream)
   }
 
-  /** Ends every stream at once. Nothing is reported after that. */
+  /** Closes every stream immediately. No events are reported afterward. */
   close(lastWord?: Refusal): void {
     this.#closed = true
     if (lastWord !== undefined) for (const stream of this.#open.values()) stream.refuse(lastWord)
@@ -128,7 +130,7 @@ export class PeerStreams {
     return this.#open.has(id)
   }
 
-  /** Ends the stream to a node that is no member any more, or has another address. */
+  /** Closes the stream to a node that is no longer a member, or whose address has changed. */
   part(id: NodeId): void {
     const known = this.options.peers.has(id)
     const reason = known ? `${id} has a new address` : `${id} is no longer a member of the cluster`
@@ -136,7 +138,7 @@ export class PeerStreams {
     this.#reported.delete(id)
   }
 
-  // ---- what a stream reports ----
+  // ---- events from a stream ----
 
   /** The peer's Hello was valid. Resolves to a refusal, or to undefined to admit the peer. */
   admit(stream: PeerStream, peer: Peer): Promise<Refusal | undefined> {
@@ -158,8 +160,8 @@ export class PeerStreams {
   }
 
   /**
-   * A part of a frame has arrived on an open stream. Heartbeats and their replies are stuck behind a long frame, in both
-   * directions. So the arriving bytes count as a sign that the peer is alive, and the peer is sent a keepalive.
+   * Part of a frame has arrived on an open stream. Heartbeats and their replies are stuck behind a large frame, in
+   * both directions. So the incoming bytes count as proof that the peer is alive, and the peer is sent a keepalive.
    */
   arriving(stream: PeerStream, id: NodeId): void {
     const { clock, handler, keepaliveMs } = this.options
@@ -170,7 +172,7 @@ export class PeerStreams {
     stream.writeKeepalive()
   }
 
-  /** A node that this node dials says that it is up, and where it is unless that is known (`address`). */
+  /** A node that this node dials has reported that it is up. `address` is empty if it did not advertise one. */
   knocked(id: NodeId, starts: readonly Start[], address: string): void {
     const stream = this.#open.get(id)
     if (stream === undefined || !stream.isWith(starts))
@@ -178,8 +180,8 @@ export class PeerStreams {
   }
 
   /**
-   * Called once, as the last event. `id` is undefined if the other side never said who it is. `reason` is undefined if
-   * nothing went wrong, as after a knock.
+   * Called once, as the last event. `id` is undefined if the other side never identified itself. `reason` is
+   * undefined if nothing went wrong, as after a knock.
    */
   ended(stream: PeerStream, id: NodeId | undefined, reason: string | undefined, refused: boolean): void {
     const opened = id !== undefined && this.#open.get(id) === stream
@@ -218,7 +220,7 @@ export class PeerStreams {
     const { peers, logger, handler } = this.options
     const known = id !== undefined && peers.has(id)
     if (!known || this.#open.has(id)) {
-      // This is a stranger, or a node that poses as a connected peer. Neither affects the open stream.
+      // This is an unknown node, or one impersonating a connected peer. Neither affects the open stream.
       if (reason === this.#reportedStranger) return
       this.#reportedStranger = reason
       logger.warn({ peer: id, reason }, 'connection refused')
@@ -234,38 +236,40 @@ export class PeerStreams {
   }
 }
 
-/** Opens this end of a stream, dialled or accepted. `listener` receives everything that arrives. */
+/** Opens this end of a dialed or accepted stream. `listener` receives everything that arrives. */
 export type OpenStream = (listener: IncomingListener) => MessageStream
 
 /**
- * `greeting`: waits for the other side's Hello. `admitting`: this node decides whether to admit the peer. `confirming`: the
- * acceptor has admitted the dialer and waits for it to do the same. `open`: messages are accepted.
+ * - `greeting`: waiting for the other side's Hello.
+ * - `admitting`: this node is deciding whether to admit the peer.
+ * - `confirming`: the acceptor has admitted the dialer and is waiting for it to do the same.
+ * - `open`: messages are accepted.
  */
 type Stage = 'greeting' | 'admitting' | 'confirming' | 'open' | 'ended'
 
-/** True if `self` is the one of the two nodes that dials. */
+/** True if `self` dials `peer`, rather than the other way around. */
 export function dials(self: NodeId, peer: NodeId): boolean {
   return self < peer
 }
 
 /**
- * A frame without messages. As the dialer's first frame, it means "I have admitted you". Later, from either side, it
- * means "a long frame of yours is still arriving".
+ * A frame without messages. As the dialer's first frame after the Hellos, it means "I have admitted you". Later, from
+ * either side, it means "your large frame is still arriving".
  */
 const EMPTY = new Uint8Array(0)
 
 /**
- * One stream between two nodes, from the Hello to the end.
+ * One stream between two nodes, from handshake to close.
  *
- * 1. The dialer says Hello.
- * 2. The acceptor checks it, has its node admit the peer, and says Hello.
- * 3. The dialer does the same, and confirms with an empty frame.
+ * 1. The dialer sends its Hello.
+ * 2. The acceptor validates it, has its node admit the peer, and sends its own Hello.
+ * 3. The dialer validates and admits in the same way, and confirms with an empty frame.
  *
- * So when one side considers the stream open, the other side has already admitted it. No messages have to be queued
- * while a node decides. A Hello with a refusal ends the stream at any point.
+ * So by the time one side considers the stream open, the other has already admitted it, and no messages need to be
+ * queued while a node decides. A Hello with a refusal ends the stream at any point.
  *
- * The node whose id sorts first dials. A stream in the other direction is a knock: it says "I am up, dial me" and ends
- * after the Hellos.
+ * The node whose id sorts first dials. A stream in the other direction is a "knock": it means "I am up, dial me", and
+ * ends after the Hellos.
  */
 export class PeerStream implements IncomingListener {
   readonly #streams: PeerStreams
@@ -273,7 +277,7 @@ export class PeerStream implements IncomingListener {
   readonly #handler: TransportHandler
   readonly #expected: Expected
   readonly #stream: MessageStream
-  /** Ends the stream if the Hellos take too long. */
+  /** Closes the stream if the handshake takes too long. */
   readonly #limit: Timer
   #stage: Stage = 'greeting'
   #id: NodeId | undefined
@@ -295,12 +299,12 @@ export class PeerStream implements IncomingListener {
     if (isDialer) this.#stream.send(encodeHello(helloTo(self, expected.id, handler.greeting())))
   }
 
-  /** The address that this node has dialled; undefined if the peer did. */
+  /** The address that this node dialed; undefined if the peer dialed. */
   get dialed(): string | undefined {
     return this.#expected.role === 'dialer' ? this.#expected.address : undefined
   }
 
-  /** True if the other side is the process with these last starts. */
+  /** True if the other side is the process with this start history. */
   isWith(starts: readonly Start[]): boolean {
     return this.#peer?.starts.at(-1)?.random === starts.at(-1)?.random
   }
@@ -310,13 +314,13 @@ export class PeerStream implements IncomingListener {
     return this.#stream.unsentBytes
   }
 
-  /** Sends a frame of messages right away, before the node turns to its disk and its state. The stream must be open. */
+  /** Sends a frame immediately, before the node moves on to disk and state machine work. The stream must be open. */
   write(frame: Uint8Array): void {
     this.#stream.send(frame)
     this.#stream.flush?.()
   }
 
-  /** Tells the peer that its frame is still arriving. The stream must be open. */
+  /** Notifies the peer that its frame is still arriving. The stream must be open. */
   writeKeepalive(): void {
     this.#stream.send(EMPTY)
   }
@@ -371,14 +375,14 @@ export class PeerStream implements IncomingListener {
     this.#end(reason, false)
   }
 
-  /** Ends the stream at once from this side. */
+  /** Aborts the stream immediately. */
   fail(reason: string): void {
     if (this.#stage === 'ended') return
     this.#stream.abort()
     this.#end(reason, false)
   }
 
-  /** Ends the stream after everything already written, and tells the other side why. Its identity must be known. */
+  /** Sends the refusal after everything already written, and ends the stream. The other side's id must be known. */
   refuse(refusal: Refusal): void {
     this.#stream.send(encodeHello(helloToStranger(this.#self, this.#id!, refusal)))
     this.#stream.end()
@@ -391,7 +395,7 @@ export class PeerStream implements IncomingListener {
 
   #greet(hello: Hello): void {
     const mismatch = findMismatch(this.#self, hello, this.#expected, this.#stream.certified)
-    // A dialer keeps the id of the node that it dialled, because that is the one it cannot reach.
+    // A dialer keeps the id of the node that it dialed, because that is the one it cannot reach.
     this.#id ??= hello.from
     if (mismatch !== undefined) {
       this.refuse({
@@ -455,7 +459,7 @@ export class PeerStream implements IncomingListener {
   }
 
   #refusedBy(hello: Hello): void {
-    // A dialled node is known to be the right one. A caller has proved who it is only once it is admitted.
+    // A dialed node is trusted to be the right one. A caller's identity is proven only once it is admitted.
     const known = this.#expected.role === 'dialer' || this.#stage === 'confirming' || this.#stage === 'open'
     const isCertified = this.#stream.certified?.includes(this.#id!) !== false
     if (known && isCertified && hello.verdict !== 'none') this.#handler.judged(this.#id!, hello.verdict)
@@ -470,7 +474,7 @@ export class PeerStream implements IncomingListener {
   }
 }
 
-/** Describes a status. The code UNAVAILABLE adds nothing, so it is left out. */
+/** Describes a status. The UNAVAILABLE code adds no information, so it is omitted. */
 function describe({ code, details }: StreamStatus): string {
   return code === status.UNAVAILABLE ? details : `${details} (${statusName(code)})`
 }

@@ -32,17 +32,17 @@ export interface SnapshotStreamsOptions {
   readonly clock: Clock
   readonly handler: TransportHandler
   readonly dial: Dial
-  /** The longest time for the Hellos, in milliseconds. */
+  /** The timeout for the Hello exchange, in milliseconds. */
   readonly handshakeMs: number
-  /** While a chunk arrives, its sender is told so at this interval, in milliseconds. */
+  /** The interval between keepalives sent to the sender while a chunk is arriving, in milliseconds. */
   readonly keepaliveMs: number
-  /** The pause between two attempts to send, in milliseconds. */
+  /** The delay between send attempts, in milliseconds. */
   readonly backoffMs: number
-  /** A transfer without progress for this many milliseconds is given up. */
+  /** A transfer is aborted after this many milliseconds without progress. */
   readonly stallMs: number
 }
 
-/** The connections for snapshots in both directions. They end with the transport. */
+/** The incoming and outgoing snapshot connections. They close with the transport. */
 export class SnapshotStreams {
   readonly #options: SnapshotStreamsOptions
   readonly #senders = new Set<SnapshotSender>()
@@ -54,7 +54,7 @@ export class SnapshotStreams {
 
   send(to: NodeId, source: SnapshotSource): SnapshotTransfer {
     const address = this.#options.peers.get(to)
-    // The node was a member when it was found to need a snapshot.
+    // The node has been removed since it was found to need a snapshot.
     if (address === undefined) return { done: Promise.resolve(false), cancel() {} }
     const sender = new SnapshotSender(this.#options, { id: to, address }, source)
     this.#senders.add(sender)
@@ -76,19 +76,19 @@ export class SnapshotStreams {
   }
 }
 
-/** The most bytes that may be sent but not confirmed. Keeps the sender at the receiver's pace. */
+/** The maximum number of unacknowledged bytes. Limits the sender to the receiver's pace. */
 const WINDOW_BYTES = 1024 * 1024
 
-/** The peer that gets a snapshot. */
+/** The peer that receives a snapshot. */
 interface Receiver {
   readonly id: NodeId
   readonly address: string
 }
 
 /**
- * Sends one snapshot to one peer: connects, says Hello, makes the offer, and sends the chunks that the receiver asks
- * for, at most one window ahead. If the connection breaks, it dials again and continues with the next chunk that the
- * receiver needs. If there is no progress for too long, it gives up.
+ * Sends one snapshot to one peer: connects, exchanges Hellos, makes the offer, and sends the chunks that the receiver
+ * requests, at most one window ahead. If the connection breaks, it redials and resumes at the next chunk that the
+ * receiver needs. It gives up after too long without progress.
  */
 class SnapshotSender implements SnapshotTransfer {
   readonly done: Promise<boolean>
@@ -154,7 +154,7 @@ class SnapshotSender implements SnapshotTransfer {
 }
 
 interface AttemptEvents {
-  /** The receiver has taken the first `chunks` chunks. */
+  /** The receiver has accepted the first `chunks` chunks. */
   progressed(chunks: number): void
   /** The receiver has ended the transfer. */
   ended(delivered: boolean): void
@@ -164,7 +164,7 @@ interface AttemptEvents {
   broken(): void
 }
 
-/** One connection of a transfer. */
+/** One connection attempt within a transfer. */
 class Attempt implements MessageListener {
   readonly #options: SnapshotStreamsOptions
   readonly #to: Receiver
@@ -173,7 +173,7 @@ class Attempt implements MessageListener {
   readonly #stream: MessageStream
   readonly #limit: Timer
   #stage: 'greeting' | 'admitting' | 'offered' | 'sending' | 'over' = 'greeting'
-  /** The sizes of the chunks that were sent but not confirmed, in bytes. */
+  /** The sizes of the unacknowledged chunks, in bytes. */
   readonly #unacknowledged: number[] = []
   #unacknowledgedBytes = 0
   #acknowledged = 0
@@ -273,7 +273,7 @@ class Attempt implements MessageListener {
     return true
   }
 
-  /** Sends the chunks after the first `from`. */
+  /** Sends the remaining chunks, skipping the first `from`. */
   async #send(from: number): Promise<void> {
     const chunks = this.#source.chunksAfter(from)
     if (chunks === undefined) {
@@ -286,7 +286,7 @@ class Attempt implements MessageListener {
       this.#unacknowledgedBytes += bytes.length
       this.#write({ type: 'chunk', chunk: bytes })
       if (last) return
-      // Let the node's other work run between two chunks.
+      // Yield to the node's other work between chunks.
       await new Promise<void>((resolve) => this.#options.clock.soon(resolve))
       while (this.#unacknowledgedBytes >= WINDOW_BYTES && !this.#isOver()) {
         await new Promise<void>((resolve) => (this.#roomy = resolve))
@@ -299,18 +299,18 @@ class Attempt implements MessageListener {
   }
 }
 
-/** The most bytes of chunks that may be queued. A sender that respects its window never reaches this. */
+/** The maximum number of bytes of queued chunks. A sender that respects its window never reaches this. */
 const MAX_QUEUE_BYTES = 8 * 1024 * 1024
 
 /**
- * The receiving end of a connection for a snapshot: Hello, offer, then chunk after chunk, each confirmed when the sink
- * has taken it. It keeps no data itself, so the sink still has every confirmed chunk if the connection breaks.
+ * The receiving end of a snapshot connection: a Hello, an offer, then the chunks, each acknowledged once the sink has
+ * accepted it. It stores no data itself, so the sink still has every acknowledged chunk if the connection breaks.
  */
 class SnapshotAcceptor implements IncomingListener {
   readonly #options: SnapshotStreamsOptions
   readonly #stream: IncomingStream
   readonly #isKeepaliveDue: () => boolean
-  /** Ends the connection if no offer comes in time. */
+  /** Closes the connection if no offer arrives in time. */
   readonly #limit: Timer
   #stage: 'greeting' | 'admitting' | 'waiting' | 'answering' | 'taking' | 'over' = 'greeting'
   #from = ''
@@ -345,7 +345,9 @@ class SnapshotAcceptor implements IncomingListener {
     }
   }
 
-  /** A chunk can take long over a slow link. Repeating the progress shows the sender that this side is alive. */
+  /**
+   * A chunk can take a long time over a slow link. Resending the progress shows the sender that this side is alive.
+   */
   arriving(): void {
     if (this.#stage !== 'taking' || !this.#isKeepaliveDue()) return
     this.#options.handler.alive(this.#from)
@@ -360,7 +362,7 @@ class SnapshotAcceptor implements IncomingListener {
     this.close()
   }
 
-  /** Ends the connection at once. */
+  /** Aborts the connection immediately. */
   close(): void {
     if (this.#stage === 'over') return
     this.#end()
@@ -431,7 +433,7 @@ class SnapshotAcceptor implements IncomingListener {
     else this.#take()
   }
 
-  /** Takes one chunk at a time, and finishes the snapshot after the last. */
+  /** Passes chunks to the sink one at a time, and finishes the snapshot after the last. */
   #take(): void {
     if (this.#busy || this.#stage !== 'taking') return
     const sink = this.#sink!

@@ -24,39 +24,42 @@ import type {
 
 export interface TransportOptions {
   readonly self: PeerIdentity
-  /** Connects to other nodes: over gRPC, or a simulated network. */
+  /** Connects to other nodes, over gRPC or a simulated network. */
   readonly dial: Dial
   /** A hash of the cluster's name and its initial members. */
   readonly clusterId: Uint8Array
   /** The other nodes and their peer addresses (`host:port`). */
   readonly peers: ReadonlyMap<NodeId, string>
-  /** The election time-out, in milliseconds. Sets how fast a lost peer must be noticed and found again. */
+  /** The election timeout, in milliseconds. Determines how quickly a lost peer must be detected and reconnected. */
   readonly electionMs: number
   readonly clock: Clock
   readonly logger: TransportLogger
-  /** Addresses at which to look for peers that are not where `peers` says. Default: none. */
+  /** Fallback addresses for peers that are not reachable at their address in `peers`. Default: none. */
   readonly settings?: ReadonlyMap<NodeId, string>
-  /** Default: the versions that this build speaks. */
+  /** Default: the versions that this build supports. */
   readonly protocol?: ProtocolRange
-  /** The features that this node announces. Default: all of this build. */
+  /** The features that this node advertises. Default: all that this build supports. */
   readonly features?: readonly string[]
   /** A stream with more unsent bytes than this is closed. Default: 32 MiB. */
   readonly maxUnsentBytes?: number
-  /** A snapshot without progress for this many milliseconds is given up. Default: 30,000. */
+  /** A snapshot transfer is aborted after this many milliseconds without progress. Default: 30,000. */
   readonly snapshotStallMs?: number
-  /** The pause before dialling a peer that refused, in milliseconds. Default: 5000. */
+  /** The delay before redialing a peer that refused the connection, in milliseconds. Default: 5000. */
   readonly refusedBackoffMs?: number
   /** Uniform in [0, 1). Default: Math.random. */
   readonly random?: () => number
 }
 
-/** While a long frame arrives, its sender gets this many keepalives in an election time-out: as many as heartbeats. */
+/**
+ * While a large frame is arriving, its sender gets this many keepalives per election timeout, matching the heartbeat
+ * rate.
+ */
 const KEEPALIVES = 10
 
-/** The shortest limit, in milliseconds, for a Hello and its admission, which writes to the disk. */
+/** The minimum handshake timeout, in milliseconds. It includes admission, which writes to disk. */
 const MIN_HANDSHAKE_MS = 500
 
-/** Keeps one stream to every peer. Of two nodes, the one whose id sorts first dials. */
+/** Maintains one stream to every peer. In each pair of nodes, the one whose id sorts first dials. */
 export class StreamTransport implements Transport {
   readonly #options: TransportOptions
   readonly #self: LocalIdentity
@@ -111,7 +114,8 @@ export class StreamTransport implements Transport {
       ended: (stream, id, { refused, opened }) => {
         if (id === undefined) return
         if (!opened && stream.dialed !== undefined) this.#addresses.missed(id)
-        // An operator has to fix something before the peer admits this node. But it may only have been another node.
+        // A refusal needs an operator to fix something. But if there is another address to try, it may have come from
+        // the wrong node.
         const isLost = refused && this.#addresses.next(id) === stream.dialed
         this.#dialers.get(id)?.ended(stream, isLost)
       },
@@ -135,7 +139,10 @@ export class StreamTransport implements Transport {
     }
   }
 
-  /** A removed node may have led until now, and still owe answers to requests that were forwarded to it. */
+  /**
+   * A removed node may have been the leader until now, and may still owe responses to requests that were forwarded to
+   * it.
+   */
   #partSoon(id: NodeId): void {
     const { clock, electionMs } = this.#options
     clock.after(electionMs, () => {
@@ -143,10 +150,10 @@ export class StreamTransport implements Transport {
     })
   }
 
-  /** Connects to a peer, or asks it to connect. */
+  /** Connects to a peer, or prompts it to connect. */
   #reach(peers: PeerStreams, id: NodeId): void {
     if (!dials(this.#self.id, id)) {
-      // Knock, so that a peer that is waiting to dial again does so at once.
+      // Knock, so that a peer that is backing off redials immediately.
       this.#dial(peers, id)
       return
     }
@@ -182,7 +189,7 @@ export class StreamTransport implements Transport {
     peers?.close(lastWord)
   }
 
-  /** The handlers for the streams that other nodes dial, by path. */
+  /** The handlers for incoming streams, by path. */
   get streamHandlers(): ReadonlyMap<string, StreamHandler> {
     return new Map<string, StreamHandler>([
       [connectMethod.path, (stream) => this.#accept(stream)],
@@ -216,8 +223,8 @@ export class StreamTransport implements Transport {
   }
 
   /**
-   * Regularly knocks at peers that should dial this node, but do not. A peer that was down while this node moved still dials its
-   * old address.
+   * Periodically knocks on peers that should have dialed this node but have not. A peer that was down when this node
+   * moved keeps dialing its old address.
    */
   #knockSoon(): void {
     this.#knocking = this.#options.clock.after(this.#refusedBackoffMs, () => {
@@ -242,11 +249,11 @@ export class StreamTransport implements Transport {
 
 export interface DialerOptions {
   readonly clock: Clock
-  /** Uniform in [0, 1). Spreads the attempts of nodes that lost each other at the same moment. */
+  /** Uniform in [0, 1). Adds jitter, so that nodes that disconnected at the same time do not retry in lockstep. */
   readonly random: () => number
-  /** The longest pause between attempts after a lost connection, in milliseconds. */
+  /** The maximum delay between attempts after a lost connection, in milliseconds. */
   readonly maxBackoffMs: number
-  /** The pause after a refusal, in milliseconds. Longer, because an operator has to fix something first. */
+  /** The delay after a refusal, in milliseconds. Longer, because an operator has to fix something first. */
   readonly refusedBackoffMs: number
   /** Starts one attempt. */
   dial(): PeerStream
@@ -254,7 +261,7 @@ export interface DialerOptions {
 
 const FIRST_BACKOFF_MS = 10
 
-/** Keeps one stream to one peer. There is never more than one attempt or one timer. */
+/** Maintains one stream to one peer. There is never more than one attempt or one timer. */
 export class Dialer {
   readonly #options: DialerOptions
   #stream: PeerStream | undefined
@@ -268,7 +275,7 @@ export class Dialer {
     this.#options = options
   }
 
-  /** Starts an attempt at once. Replaces the timer for the next one. */
+  /** Starts an attempt immediately, canceling any scheduled one. */
   dial(): void {
     if (this.#closed) return
     this.#timer?.cancel()
@@ -278,26 +285,28 @@ export class Dialer {
     this.#stream = this.#options.dial()
   }
 
-  /** The peer says that it is up, so earlier failures no longer count. */
+  /** The peer has reported that it is up, so earlier failures no longer count. */
   wake(): void {
     this.#failures = 0
     if (this.#timer !== undefined) this.dial()
     else this.#knocked = true
   }
 
-  /** The dialled stream has ended. Pauses double with each failure and are jittered by half. */
+  /**
+   * Called when the dialed stream ends. The backoff doubles with each failure, and jitter shortens it by up to half.
+   */
   ended(stream: PeerStream, refused: boolean): void {
     if (stream !== this.#stream || this.#closed) return
     const { clock, random, maxBackoffMs, refusedBackoffMs } = this.#options
     const lasted = clock.now() - this.#dialedAt
-    // A stream that lasted a while was not a failure. One that breaks at once is, or the two nodes would reconnect in a
-    // loop.
+    // A long-lived stream does not count as a failure. One that breaks immediately does, or the two nodes would
+    // reconnect in a tight loop.
     this.#failures = lasted > maxBackoffMs && !refused ? 0 : this.#failures + 1
     const backoff = refused
       ? refusedBackoffMs
       : Math.min(maxBackoffMs, FIRST_BACKOFF_MS * 2 ** Math.min(this.#failures, 16))
     const pause = backoff * (0.5 + random() / 2)
-    // The time that a failed attempt took counts towards the pause.
+    // The time spent on a failed attempt counts toward the backoff.
     const wait = this.#knocked ? 0 : Math.max(refused ? pause : pause - lasted, FIRST_BACKOFF_MS / 2)
     this.#timer = clock.after(wait, () => this.dial())
   }
@@ -310,29 +319,29 @@ export class Dialer {
 }
 
 /**
- * The addresses of the other members. A member may have another one than the cluster has recorded: it says so when it knocks,
- * or this node's own settings are newer than the record. Each known address is tried in turn. To try a wrong one does no harm,
- * because a node has to prove who it is.
+ * The addresses of the other members. A member's address may differ from the one that the cluster has recorded: it
+ * may report a new one when it knocks, or this node's own settings may be more recent. Each known address is tried in
+ * turn. Trying a wrong one is harmless, because a node has to prove its identity.
  */
 export class AddressBook {
-  /** The address at which each member was met last. Until then, the recorded one. */
+  /** Each member's last verified address, or the recorded one until then. */
   readonly latest = new Map<NodeId, string>()
   #recorded: ReadonlyMap<NodeId, string> = new Map()
   readonly #settings: ReadonlyMap<NodeId, string>
-  /** The addresses that members gave when they knocked, until they are met. */
+  /** Addresses that members reported when they knocked, pending verification. */
   readonly #given = new Map<NodeId, string>()
-  /** Failed attempts since the last news. */
+  /** Failed attempts since the last address update. */
   readonly #failures = new Map<NodeId, number>()
 
-  /** @param settings the addresses with which this node was started */
+  /** @param settings the addresses that this node was started with */
   constructor(recorded: ReadonlyMap<NodeId, string>, settings: ReadonlyMap<NodeId, string>) {
     this.#settings = settings
     this.follow(recorded)
   }
 
   /**
-   * Takes the members and their recorded addresses. Returns the members that have left, and those that have joined or are not
-   * at the address where this node has met them.
+   * Updates the members and their recorded addresses. Returns the members that have left, and those that have joined
+   * or moved away from their last verified address.
    */
   follow(recorded: ReadonlyMap<NodeId, string>): { readonly left: NodeId[]; readonly moved: NodeId[] } {
     const left = [...this.latest.keys()].filter((id) => !recorded.has(id))
@@ -355,18 +364,18 @@ export class AddressBook {
     return all[(this.#failures.get(id) ?? 0) % all.length] ?? ''
   }
 
-  /** An attempt to reach the member has failed. */
+  /** Records a failed attempt to reach the member. */
   missed(id: NodeId): void {
     this.#failures.set(id, (this.#failures.get(id) ?? 0) + 1)
   }
 
-  /** A node that claims to be this member has given its address. */
+  /** Records an address reported by a node that claims to be this member. */
   told(id: NodeId, address: string): void {
     this.#given.set(id, address)
     this.#failures.delete(id)
   }
 
-  /** The member has proved its identity at this address. */
+  /** Records that the member has proven its identity at this address. */
   met(id: NodeId, address: string): void {
     this.latest.set(id, address)
     this.#given.delete(id)

@@ -1,9 +1,9 @@
 import type { Clock } from '../clock.ts'
 
 /**
- * Limits how often something is done. Returns a function that says whether it may be done now.
+ * A rate limiter. Returns a function that returns true if the action is allowed now.
  *
- * @param everyMs the shortest time between two occurrences, in milliseconds
+ * @param intervalMs the minimum time between actions, in milliseconds
  */
 export function throttle(clock: Clock, everyMs: number): () => boolean {
   let last = -Infinity

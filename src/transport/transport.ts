@@ -6,35 +6,35 @@ import type { SnapshotOffer } from '../wire/snapshot-frame.ts'
 /** The identity of a peer, from its Hello. */
 export interface PeerIdentity {
   readonly id: NodeId
-  /** A random number, drawn when the data directory was created. */
+  /** A random number generated when the data directory was created. */
   readonly incarnation: number
-  /** The address for clients; empty if the node advertises none. */
+  /** The client address; empty if the node does not advertise one. */
   readonly clientAddress: string
 }
 
-/** The current state of a node, as it tells every peer in its Hello. */
+/** A node's current state, as reported to every peer in its Hello. */
 export interface Greeting {
-  /** The last starts of the data directory, the current one last; empty if the node does not record them. */
+  /** The data directory's most recent starts, ending with the current one; empty if the node does not record them. */
   readonly starts: readonly Start[]
   /** True if the node knows a leader and is connected to a majority. */
   readonly inMajority: boolean
   /** True if the node has never taken part in the cluster. */
   readonly isNew: boolean
-  /** The address at which other nodes reach it. Default: the one in their own settings. */
+  /** Its advertised peer address. Default: the one in the other node's settings. */
   readonly peerAddress?: string
-  /** The highest feature level that it knows: which log entries it can apply. */
+  /** The highest feature level that it supports, which determines the log entries it can apply. */
   readonly featureLevel: number
-  /** The size of its disk in bytes. Undefined or 0 if that is not known. */
+  /** Its disk size in bytes. Undefined or 0 if unknown. */
   readonly diskBytes?: number | undefined
-  /** Its memory limit in bytes. Undefined if that is not known. */
+  /** Its memory limit in bytes. Undefined if unknown. */
   readonly memoryBytes?: number | undefined
-  /** The members as it knows them. Undefined while the cluster has its initial ones. */
+  /** Its view of the membership. Undefined while the cluster still has its initial members. */
   readonly members?: KnownMembers | undefined
 }
 
-/** Another node, as its Hello describes it. */
+/** Another node, as described by its Hello. */
 export interface Peer extends PeerIdentity, Greeting {
-  /** The additions to the protocol that it knows. */
+  /** The protocol extensions that it supports. */
   readonly features: readonly string[]
 }
 
@@ -42,74 +42,75 @@ export interface Peer extends PeerIdentity, Greeting {
 export interface Refusal {
   /** A description for the log. */
   readonly reason: string
-  /** What the refusal means for one of the two nodes beyond this connection. Default: nothing. */
+  /** The refusal's consequence for one of the two nodes, beyond this connection. Default: none. */
   readonly verdict?: Verdict
 }
 
-/** The owner of a transport: answers its questions and receives its events. */
+/** The owner of a transport, which makes its decisions and receives its events. */
 export interface TransportHandler {
   greeting(): Greeting
   /**
-   * A peer of the same cluster and protocol has said who it is. Its messages are ignored until this resolves. Resolves
-   * to a refusal, or to undefined to admit the peer.
+   * Called when a peer with the same cluster and a compatible protocol has identified itself. Its messages are
+   * ignored until this resolves, either to a refusal or to undefined to admit the peer.
    */
   admit(peer: Peer): Promise<Refusal | undefined>
-  /** A peer whose identity is certain has refused this node. `verdict` says what that means beyond their connection. */
+  /** Called when a verified peer has refused this node. `verdict` is the consequence beyond their connection. */
   judged(by: NodeId, verdict: Verdict): void
-  /** Takes the snapshots that peers send on separate connections. */
+  /** Receives the snapshots that peers send on separate connections. */
   readonly snapshots: SnapshotReceiver
   /**
-   * Takes messages of an admitted peer, in the order in which it sent them. If no correct node can have sent them,
-   * returns a description of the fault. Then all of them are ignored and the stream ends.
+   * Receives an admitted peer's messages, in the order they were sent. If no correct node could have sent them,
+   * returns a description of the fault; all of them are then ignored and the stream is closed.
    *
-   * @param logBatch the newest batch of the peer's log that was on its disk when it sent them; 0 if it took no part yet
+   * @param logBatch the newest log batch on the peer's disk when it sent them; 0 if it has not participated yet
    */
   receive(messages: readonly Message[], from: NodeId, logBatch: number): string | undefined
   /**
-   * An admitted peer is alive, although no whole message shows it: a long one is still on its way, from it or to it.
-   * Called repeatedly while bytes of it arrive.
+   * An admitted peer is alive, even though no complete message has arrived: a large one is still in transit to or
+   * from it. Called repeatedly while its bytes arrive.
    */
   alive(id: NodeId): void
-  /** The newest batch of the log on this node's disk, which every frame reports; 0 while the node takes no part yet. */
+  /** The newest log batch on this node's disk, which is reported in every frame; 0 until the node participates. */
   logBatch(): number
   /** The stream to a peer is open. Both sides have admitted each other. */
   connected(peer: Peer): void
   /**
-   * The stream has ended or was refused by either side. Repeated only after a `connected` or with a different reason.
+   * The stream has ended or was refused by either side. Called again only after `connected`, or with a different
+   * reason.
    */
   disconnected(id: NodeId, reason: string, refused: boolean): void
 }
 
 /**
- * Carries Raft messages between the nodes of a cluster. It may lose and delay messages. Over reconnects it may also
- * reorder or repeat them. Raft tolerates all of this. It never blocks the caller and has no unbounded queue: a message
+ * Carries Raft messages between the nodes of a cluster. It may lose or delay messages and, across reconnects, reorder
+ * or duplicate them, all of which Raft tolerates. It never blocks the caller and has no unbounded queue: a message
  * that cannot be sent is dropped.
  */
 export interface Transport {
-  /** Starts to listen and to dial. */
+  /** Starts listening and dialing. */
   start(handler: TransportHandler): Promise<void>
-  /** Sends each message to the peer that it names. Does not throw if that peer is not connected. */
+  /** Sends each message to its recipient. Does not throw if that peer is not connected. */
   send(messages: readonly Message[]): void
   /**
-   * The members have changed: these are the other ones now, with their addresses. Opens streams to new ones, and closes
-   * those to nodes that are no members any more.
+   * Sets the other members and their addresses after a membership change. Opens streams to new members, and closes
+   * those to removed ones.
    */
   follow(peers: ReadonlyMap<NodeId, string>): void
   /**
-   * Sends a snapshot to a peer on a separate connection. Call it only between `start` and `close`, which ends the
-   * transfer.
+   * Sends a snapshot to a peer on a separate connection. Call this only between `start` and `close`; closing aborts
+   * the transfer.
    */
   sendSnapshot(to: NodeId, source: SnapshotSource): SnapshotTransfer
-  /** @param lastWord a refusal to send to every connected peer before closing, if any */
+  /** @param finalRefusal an optional refusal to send to every connected peer before closing */
   close(lastWord?: Refusal): Promise<void>
 }
 
-/** A snapshot to send, as a transport sees it: chunks of bytes, numbered from 1. */
+/** The transport's view of a snapshot to send: chunks of bytes, numbered from 1. */
 export interface SnapshotSource {
   readonly offer: SnapshotOffer
   /**
-   * Returns the chunks after the first `chunks`, read on demand, with the last one marked. Undefined if the source
-   * cannot start there.
+   * Skips the first `chunks` chunks and returns the rest, read on demand, with the last one flagged. Returns
+   * undefined if the source cannot start there.
    */
   chunksAfter(
     chunks: number,
@@ -118,39 +119,41 @@ export interface SnapshotSource {
 
 /** A transfer in progress. */
 export interface SnapshotTransfer {
-  /** Resolves to true if the peer has the snapshot or a newer state, else to false. Rejects if the source fails. */
+  /**
+   * Resolves to true if the peer has the snapshot or a newer state, otherwise to false. Rejects if the source fails.
+   */
   readonly done: Promise<boolean>
-  /** Ends the transfer. */
+  /** Aborts the transfer. */
   cancel(): void
 }
 
-/** The destination of a snapshot that a peer sends. */
+/** The destination of an incoming snapshot. */
 export interface SnapshotSink {
-  /** The number of chunks already taken. */
+  /** The number of chunks accepted so far. */
   readonly chunks: number
-  /** True if all chunks are there and only `finish` is missing. */
+  /** True if all chunks have arrived and only `finish` remains. */
   readonly complete: boolean
-  /** Takes the next chunk. Throws TransferError. */
+  /** Accepts the next chunk. Throws TransferError. */
   add(chunk: Uint8Array): Promise<void>
   /** Resolves when the snapshot is in use. Throws TransferError. */
   finish(): Promise<void>
 }
 
-/** The answer to an offer: take the snapshot, say that it is not needed, or refuse it with a reason. */
+/** The response to an offer: accept the snapshot, report that it is not needed, or refuse it with a reason. */
 export type SnapshotAnswer =
   | { readonly type: 'take'; readonly sink: SnapshotSink }
   | { readonly type: 'have' }
   | { readonly type: 'refuse'; readonly reason: string }
 
-/** Decides on the snapshots that peers offer. */
+/** Decides whether to accept the snapshots that peers offer. */
 export interface SnapshotReceiver {
   offered(from: NodeId, offer: SnapshotOffer): Promise<SnapshotAnswer>
 }
 
-/** A chunk or a snapshot cannot be taken. */
+/** A chunk or snapshot could not be accepted. */
 export class TransferError extends Error {
   override readonly name = 'TransferError'
-  /** True if nothing is lost and the transfer can continue over another connection. */
+  /** True if nothing was lost and the transfer can resume on another connection. */
   readonly resumable: boolean
 
   constructor(message: string, options: { resumable: boolean; cause?: unknown }) {
