@@ -2,29 +2,29 @@ import { Writer } from '../wire/protobuf.ts'
 import { type WatchEvent, watchResponse, writeWatchEvent } from '../wire/watch.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 
-/** The form of the messages that a watcher gets. One is made for all who watch the same in the same form. */
+/** The format of the messages sent to a watcher. Watchers with the same events and format share one message. */
 export interface NewsForm<Message> {
-  /** Tells the forms apart. */
+  /** Uniquely identifies the format. */
   readonly name: string
   /**
-   * Those who begin right after a compaction do not hear what the first changes have replaced: for etcd's clients, that belongs to
-   * the history that was given up. Balsa's own can still read it. Default: no.
+   * If true, a watch that starts right after a compaction gets no previous values for its first revision: to etcd
+   * clients, those are part of the compacted history. Balsa clients can still read them. Default: false.
    */
   readonly beginsAnew?: boolean
   begin(): NewsDraft<Message>
-  /** Returns the last message of a watch that fails. */
+  /** Returns the final message of a failed watch. */
   farewell(error: ErrorDetail): Message
 }
 
-/** A message that is being made. */
+/** A message under construction. */
 export interface NewsDraft<Message> {
-  /** Adds an event, which is good until this returns. Returns the size of the message so far, in bytes. */
+  /** Adds an event, which is only valid during this call. Returns the message size so far, in bytes. */
   add(event: WatchEvent): number
-  /** @param revision everything up to there was sent, with this message */
+  /** @param revision the revision up to which everything has been sent, including this message */
   finish(revision: number): Message
 }
 
-/** Messages of type WatchResponse, encoded. */
+/** Encoded WatchResponse messages. */
 export const ENCODED_NEWS: NewsForm<Uint8Array> = Object.freeze({
   name: 'balsa',
   begin() {
@@ -43,10 +43,12 @@ export const ENCODED_NEWS: NewsForm<Uint8Array> = Object.freeze({
   farewell: (error: ErrorDetail) => watchResponse.encode({ revision: 0, events: [], error }),
 })
 
-/** A message is sent once it has this many bytes. Clients of gRPC take 4 MiB by default, and an event may have 3. */
+/**
+ * A message is sent once it reaches this size. gRPC clients accept 4 MiB by default, and a single event can be 3 MiB.
+ */
 const MESSAGE_BYTES = 768 * 1024
 
-/** The news for some watchers of the same range, in messages of the same form. */
+/** Batches events into messages, for watchers with the same range and format. */
 export class News<Message> {
   readonly #form: NewsForm<Message>
   #draft: NewsDraft<Message>
@@ -57,13 +59,13 @@ export class News<Message> {
     this.#draft = form.begin()
   }
 
-  /** Adds an event. They come in the order of revisions. */
+  /** Adds an event. Events must be added in revision order. */
   add(event: WatchEvent): void {
-    // More changes of this revision may follow.
+    // More changes from this revision may follow.
     if (this.#draft.add(event) >= MESSAGE_BYTES) this.#cut(event.entry.modRevision - 1)
   }
 
-  /** Returns the messages with all events since the last call. `revision`: everything up to there is in them. */
+  /** Returns the messages with all events since the last call. They are complete up to `revision`. */
   take(revision: number): readonly Message[] {
     this.#cut(revision)
     const messages = this.#messages
@@ -77,7 +79,10 @@ export class News<Message> {
   }
 }
 
-/** Returns the message of each form that nothing has happened up to a revision. It also shows that the node is there. */
+/**
+ * Returns a function that builds, once per format, a progress message: nothing has changed up to `revision`. It also
+ * shows that the node is alive.
+ */
 export function progress(revision: number): (form: NewsForm<unknown>) => unknown {
   const messages = new Map<NewsForm<unknown>, unknown>()
   return (form) => {

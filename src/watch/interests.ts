@@ -1,11 +1,11 @@
 import type { KeyRange } from '../wire/range.ts'
 
-/** Something that wants to know of the changes in a range. */
+/** Anything that covers a key range. */
 export interface Interest {
   readonly range: KeyRange
 }
 
-/** Sorts after every key, because keys are strings of bytes. */
+/** Sorts after every key, because keys are byte strings. */
 const NO_END = '\u0100'
 
 interface Node<Each> {
@@ -23,15 +23,15 @@ interface Node<Each> {
 type Tree<Each> = Node<Each> | undefined
 
 /**
- * Finds the ranges that contain a key. This is an interval tree, balanced as a treap: adding, removing and each match take
+ * Finds the ranges that contain a key. The tree is balanced as a treap, so insertion, removal and each match take
  * logarithmic time.
  */
 export class Interests<Each extends Interest> {
   #root: Tree<Each>
-  /** The state of a xorshift generator, which repeats no number within 2^32 steps. */
+  /** The state of a xorshift generator, which does not repeat within 2^32 steps. */
   #random = 0x2545f491
 
-  /** Returns the number with which to remove it. */
+  /** Returns a handle for `remove`. */
   add(each: Each): number {
     this.#random ^= this.#random << 13
     this.#random ^= this.#random >>> 17
@@ -51,12 +51,15 @@ export class Interests<Each extends Interest> {
     return priority
   }
 
-  /** @param handle what `add` has returned */
+  /** @param handle the value returned by `add` */
   remove(each: Each, handle: number): void {
     this.#root = remove(this.#root, keyOf(each.range.from), handle)
   }
 
-  /** True if any range contains a key. @param key from `keyOf` */
+  /**
+   * True if any range contains the key.
+   * @param key a string from `keyOf`
+   */
   has(key: string): boolean {
     let node = this.#root
     while (node !== undefined) {
@@ -67,13 +70,16 @@ export class Interests<Each extends Interest> {
     return false
   }
 
-  /** Calls `found` for each range that contains a key. @param key from `keyOf` */
+  /**
+   * Calls `onMatch` for each range that contains the key.
+   * @param key a string from `keyOf`
+   */
   find(key: string, found: (each: Each) => void): void {
     find(this.#root, key, found)
   }
 }
 
-/** The bytes as a string of as many characters, which sorts in the same order. */
+/** Converts bytes to a string with one character per byte, which sorts in the same order. */
 export function keyOf(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1')
 }
@@ -90,7 +96,7 @@ function isBefore<Each>(from: string, priority: number, node: Node<Each>): boole
   return from === node.from ? mixed(priority) < mixed(node.priority) : from < node.from
 }
 
-/** Ordering equal starts by the priority itself would make a list of them. */
+/** Ordering equal starts by the raw priority would degrade the tree into a list. */
 function mixed(priority: number): number {
   return Math.imul(priority, 0x9e3779b1)
 }

@@ -7,24 +7,29 @@ import { News, type NewsForm } from './events.ts'
 import { Interests, keyOf } from './interests.ts'
 import type { Steps } from './task.ts'
 
-/** The place of a watch in the changes: the revision of the next one, and how many of the same revision were sent already. */
+/**
+ * A watch's position in the change history: the revision of the next change, and how many of that revision's changes
+ * have already been sent.
+ */
 export interface WatchPlace {
   readonly next: number
   readonly shown: number
 }
 
-/** Negative if the first place comes before the second, and 0 if they are the same. */
+/** Negative if the first position comes before the second, and 0 if they are equal. */
 export function comparePlaces(one: WatchPlace, other: WatchPlace): number {
   return one.next - other.next || one.shown - other.shown
 }
 
-/** What a pass knows of a watcher. */
+/** The parts of a watcher that a pass needs. */
 export interface Member {
   readonly request: WatchRequest
   readonly form: NewsForm<unknown>
 }
 
-/** Sends messages to a watcher. They have the changes from a place on, and complete the revision `upTo`. */
+/**
+ * Sends messages to a watcher. They contain the changes starting at `from`, and are complete up to revision `upTo`.
+ */
 export type Deliver<Watcher> = (
   watcher: Watcher,
   messages: readonly unknown[],
@@ -32,51 +37,56 @@ export type Deliver<Watcher> = (
   upTo: number,
 ) => void
 
-/** How much a step reads. */
+/** Limits on how much a step reads. */
 export interface StepLimits {
   readonly maxBytes: number
-  /** The step ends before this revision. */
+  /** The step stops before this revision. */
   readonly before?: number
-  /** The first revision after the compaction, for `NewsForm.beginsAnew`. */
+  /** The first revision after the compaction, for `EventFormat.omitsCompactedPrevious`. */
   readonly first?: number
 }
 
-/** Watchers that want the same. */
+/** Watchers with the same range, options and format. */
 interface Group<Watcher> {
   readonly range: KeyRange
   readonly previous: boolean
   readonly form: NewsForm<unknown>
-  /** Each with the number of steps that had begun when it joined. */
+  /** Maps each watcher to the number of steps that had started when it joined. */
   readonly watchers: Map<Watcher, number>
   handle: number
-  /** Its events in the current step. */
+  /** The group's events in the current step. */
   selection: Selection | undefined
 }
 
-/** A list of events, linked from the last to the first. Groups with the same events share it, and so the encoded messages. */
+/**
+ * A list of events, linked from last to first. Groups with the same events share the list, and with it the encoded
+ * messages.
+ */
 interface Selection {
   readonly event: WatchEvent | undefined
   readonly before: Selection | undefined
-  /** The longer list that was made from this one last. */
+  /** The most recently created extension of this list. */
   longer: Selection | undefined
-  /** The number of groups that have exactly these events and have not been served. */
+  /** The number of groups that have exactly these events and have not been served yet. */
   groups: number
   messages: Map<string, readonly unknown[]> | undefined
 }
 
-/** Watchers that are at the same place in the history. Each change is read once for all of them, whatever their ranges. */
+/**
+ * Watchers at the same position in the history. Each change is read once for all of them, regardless of their ranges.
+ */
 export class Pass<Watcher extends Member> {
-  /** The place of the next change to read. Watchers can join there at any time. */
+  /** The position of the next change to read. Watchers can join here at any time. */
   place: WatchPlace
-  /** Everything up to this revision was sent to all watchers. */
+  /** Everything up to this revision has been sent to all watchers. */
   sentUpTo: number
   size = 0
-  /** The number of changes that were read, wanted or not. */
+  /** The number of changes read, whether or not they matched. */
   changesRead = 0
   readonly #groups = new Map<string, Group<Watcher>>()
   readonly #plain = new Interests<Group<Watcher>>()
   readonly #withPrevious = new Interests<Group<Watcher>>()
-  /** These may have been sent a part of a revision. They must be told when it is complete. */
+  /** Groups that may have received part of a revision. They must be notified when it is complete. */
   #unfinished: Set<Group<Watcher>> | undefined
   #reader: { readonly machine: StateMachine; readonly cursor: ChangeRead } | undefined
   #steps = 0
@@ -121,7 +131,7 @@ export class Pass<Watcher extends Member> {
     return this.#reader?.machine === machine
   }
 
-  /** Finds the place in the history, which must not be compacted. */
+  /** Returns the cursor for the current position, which must not have been compacted. */
   seek(machine: StateMachine): ChangeRead {
     if (this.#reader?.machine !== machine)
       this.#reader = { machine, cursor: machine.changesFrom(this.place.next, this.place.shown)! }
@@ -129,8 +139,8 @@ export class Pass<Watcher extends Member> {
   }
 
   /**
-   * Reads the next changes and delivers them. The state machine is only used before the first yield. Watchers may join and leave
-   * meanwhile, but no other step may begin. Throws DamagedDataError.
+   * Reads the next changes and delivers them. The state machine is only used before the first yield. Watchers may
+   * join and leave during a step, but no other step may start. Throws DamagedDataError.
    */
   *step(machine: StateMachine, limits: StepLimits, deliver: Deliver<Watcher>): Steps {
     const from = this.place
@@ -180,7 +190,7 @@ export class Pass<Watcher extends Member> {
     this.sentUpTo = upTo
   }
 
-  /** Returns copies of the next changes that anybody wants, with their keys. */
+  /** Returns copies of the next changes that match any group, with their keys. */
   #read(machine: StateMachine, { maxBytes, before }: StepLimits): [string, WatchEvent][] {
     const events: [string, WatchEvent][] = []
     const take: TakeChange = (change, place) => {
@@ -226,7 +236,7 @@ function copyOf(entry: KeyEntry): KeyEntry {
   return { ...entry, key: Buffer.from(entry.key), value: Buffer.from(entry.value) }
 }
 
-/** The same for all watchers that want the same. */
+/** Identifies a watcher's group. */
 function nameOf({ request: { from, to, previous }, form }: Member): string {
   return [form.name, previous, from.length, to?.length, keyOf(from), to && keyOf(to)].join(' ')
 }

@@ -1,14 +1,14 @@
 import { type ErrorDetail, refusal } from '../wire/error-detail.ts'
 import type { KeyRange } from '../wire/range.ts'
 
-/** A watch counts once more for each of this many bytes in the bounds of its range. */
+/** A watch counts as one extra watch for every this many bytes in its range bounds. */
 const KEY_BYTES_PER_WATCH = 512
-/** Up to this share of the limit, it does not matter who has the watches. */
+/** Up to this fraction of the limit, there is no per-connection limit. */
 const OPEN_SHARE = 0.75
-/** Beyond that share, a connection may have one watch for each of this many that are still free. */
+/** Beyond that fraction, a connection may have one watch for every this many free slots. */
 const FREE_PER_WATCH = 128
 
-/** Limits the watches of a node. The last quarter is kept for connections that have few. */
+/** Limits the number of watches on a node. The last quarter is reserved for connections that have few. */
 export class WatchQuota {
   readonly #max: number
   readonly #byConnection = new Map<unknown, number>()
@@ -18,7 +18,7 @@ export class WatchQuota {
     this.#max = max
   }
 
-  /** The reason why a connection may not add a watch; undefined if it may. */
+  /** Returns why a connection may not add a watch, or undefined if it may. */
   refusalOf(connection: unknown, range: KeyRange): ErrorDetail | undefined {
     const total = this.#total + weightOf(range)
     if (total <= this.#max * OPEN_SHARE) return undefined
@@ -28,7 +28,7 @@ export class WatchQuota {
     return refusal('RESOURCE_EXHAUSTED', `too many watches: ${counts}`)
   }
 
-  /** @param sign 1 for a watch that opens, -1 for one that closes */
+  /** @param sign 1 when a watch opens, -1 when it closes */
   count(connection: unknown, range: KeyRange, sign: 1 | -1): void {
     const change = sign * weightOf(range)
     const own = (this.#byConnection.get(connection) ?? 0) + change

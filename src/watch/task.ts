@@ -1,17 +1,17 @@
 import type { Clock } from '../clock.ts'
 
-/** A task holds up other work for this long, in milliseconds. */
+/** How long a task may block other work, in milliseconds. */
 const TURN_MS = 2
-/** The clock is read once per this many steps, so that small jobs always finish in one turn. */
+/** The clock is only checked every this many steps, so that small jobs always finish in one turn. */
 const STEPS_PER_CHECK = 16
 
-/** Yielded to end the turn, however short it was. */
+/** Yield this to end the turn early. */
 export const NEXT_TURN = 'next turn'
 
-/** Work that may be interrupted wherever it yields. It yields true after a step that may have been expensive. */
+/** Work that can be suspended wherever it yields. It yields true after a potentially expensive step. */
 export type Steps = Generator<true | typeof NEXT_TURN | void, void, void>
 
-/** Runs a job in short turns, and never twice at the same time. */
+/** Runs a job in short turns, and never concurrently with itself. */
 export class Task {
   readonly #clock: Clock
   readonly #job: () => Steps
@@ -19,24 +19,24 @@ export class Task {
   #steps: Steps | undefined
   #isWanted = false
 
-  /** @param failed is called if the job throws. The task never runs again. */
+  /** @param onError called if the job throws. The task never runs again. */
   constructor(clock: Clock, job: () => Steps, failed: (error: unknown) => void) {
     this.#clock = clock
     this.#job = job
     this.#failed = failed
   }
 
-  /** True from the start of the job until its end. */
+  /** True from the start of the job until it finishes. */
   get isRunning(): boolean {
     return this.#steps !== undefined
   }
 
-  /** Starts the job now. If it is running, it runs once more afterward. */
+  /** Starts the job now. If it is already running, it runs once more afterward. */
   run(): void {
     if (this.#start()) this.#turn()
   }
 
-  /** The same, at the end of this turn of the event loop. */
+  /** Like `run`, but at the end of this turn of the event loop. */
   schedule(): void {
     if (this.#start()) this.#clock.soon(this.#turn)
   }

@@ -10,86 +10,92 @@ import { comparePlaces, type Deliver, type Member, Pass, type WatchPlace } from 
 import { WatchQuota } from './quota.ts'
 import { NEXT_TURN, type Steps, Task } from './task.ts'
 
-/** A step of the live watchers reads about this many bytes. More than that is new only after a large deletion. */
+/** A step for live watchers reads about this many bytes. Only a large deletion produces more at once. */
 const LIVE_STEP_BYTES = 4 * 1024 * 1024
-/** The same for watchers that are behind. */
+/** The same, for watchers that are catching up. */
 const CATCH_UP_STEP_BYTES = 256 * 1024
 
-/** A watcher without news is told this often how far the node is, in milliseconds. */
+/** The interval between progress messages to an idle watcher, in milliseconds. */
 export const PROGRESS_MS = 2000
 
 export interface WatchesParts {
-  /** The state machine in force. A snapshot replaces it. */
+  /** The current state machine. Installing a snapshot replaces it. */
   readonly state: { readonly machine: StateMachine }
   readonly clock: Clock
   /** The limit for `refusalOf`. Default: none. */
   readonly maxWatches?: number | undefined
-  /** True if this node knows a leader, so that it would hear of changes. */
+  /** True if this node knows a leader, and so would learn of new changes. */
   isCurrent(): boolean
-  /** False if this node lacks the cluster's data, or was removed. Then watches end, and their clients use another node. */
+  /**
+   * False if this node lacks the cluster's data or was removed. Watches then end, and their clients move to another
+   * node.
+   */
   mayServe(): boolean
-  /** The state cannot be read. Then the node must stop. */
+  /** Called if the state cannot be read. The node must then stop. */
   failed(error: unknown): void
 }
 
-/** The way to a watcher. */
+/** The output stream to a watcher. */
 export interface WatchSink<Message = Uint8Array> {
-  /** The user who watches, as far as this node knows. See `Reply`. */
+  /** The watching user, as identified by this node. See `Reply`. */
   readonly user: string | undefined
-  /** The connection against which the watch counts. */
+  /** The connection whose quota the watch counts against. */
   readonly connection?: unknown
-  /** True if the client has left much unread. Then nothing more is sent for a while. */
+  /** True if the client has too much unread data. Sending then pauses. */
   readonly congested: boolean
   send(message: Message): void
-  /** Ends the watch, after all messages that were sent. */
+  /** Ends the watch, after all messages sent so far. */
   end(): void
 }
 
 interface Watcher extends Member {
   readonly sink: WatchSink<unknown>
-  /** Undefined while its client does not read, and until it has been placed. */
+  /** Undefined until it is assigned to a pass, and while its client is not reading. */
   pass: Pass<Watcher> | undefined
-  /** The place of the next change to send, unless it is in a pass. */
+  /** The position of the next change to send, while it is not in a pass. */
   from: WatchPlace
-  /** The revision that its last message has named; -1 before the first. */
+  /** The revision reported in its last message; -1 before the first. */
   told: number
-  /** It had no news since the last round of progress. */
+  /** True if it has had no events since the last round of progress messages. */
   isQuiet: boolean
   isClosed: boolean
-  /** The permissions that it was last checked against. */
+  /** The access control state that it was last checked against. */
   rights: Rights | undefined
 }
 
-/** A watch, as its service sees it. */
+/** A service's handle on a watch. */
 export interface OpenWatch {
-  /** True if everything that the node has applied was sent. */
+  /** True if everything that the node has applied has been sent. */
   readonly isLive: boolean
-  /** The client has read something. */
+  /** Call when the client has read some data. */
   drained(): void
-  /** The client is gone. */
+  /** Call when the client is gone. */
   close(): void
 }
 
 /**
- * All watches of a node. Those at the same place in the history share a pass over it. A pass that reaches another merges with
- * it, and in the end with the live one, which gets changes as they are applied. A watcher whose client does not read drops out,
- * and later resumes from the stored changes. So it holds up nobody, and nothing is kept in memory for it. If it falls behind the
- * compaction, it is told.
+ * All of a node's watches. Watchers at the same position in the history share a pass over it. A pass that catches up
+ * with another merges with it, and eventually with the live pass, which receives changes as they are applied. A
+ * watcher whose client stops reading drops out and later resumes from the stored history, so it blocks no one and
+ * nothing is buffered for it. If it falls behind the compaction point, it gets an error.
  *
- * Every message says up to which revision everything was sent. That goes the same way as the events, so it cannot overtake
- * them.
+ * Every message states the revision up to which everything has been sent. This travels in the same stream as the
+ * events, so it cannot overtake them.
  */
 export class Watches {
   readonly #parts: WatchesParts
   readonly #quota: WatchQuota
   readonly #open = new Set<Watcher>()
-  /** These have to join a pass, or to leave theirs because they are closed. One connection can bring many thousands. */
+  /**
+   * Watchers that need to join a pass, or to leave theirs because they are closed. One connection can add many
+   * thousands.
+   */
   readonly #moving = new Set<Watcher>()
   #live: Pass<Watcher> | undefined
-  /** The other passes, ordered by place. Those after the live one wait for it. */
+  /** The other passes, ordered by position. Those ahead of the live pass wait for it. */
   readonly #passes: Pass<Watcher>[] = []
   readonly #tasks: Readonly<Record<'live' | 'catchUp' | 'move' | 'access' | 'progress', Task>>
-  /** The number of changes that the other passes may read before the one that is furthest behind goes on. */
+  /** The number of changes that the other passes may read before the one furthest behind continues. */
   #credit = 0
   #otherSteps = 0
   #timer: Timer | undefined
@@ -114,12 +120,15 @@ export class Watches {
     return this.#open.size
   }
 
-  /** The reason why there is no room for another watch of a connection; undefined if there is. */
+  /** Returns why there is no room for another watch on a connection, or undefined if there is. */
   refusalOf(connection: unknown, range: KeyRange): ErrorDetail | undefined {
     return this.#quota.refusalOf(connection, range)
   }
 
-  /** Begins a watch. @param form Default: messages of type WatchResponse, encoded */
+  /**
+   * Opens a watch.
+   * @param format default: encoded WatchResponse messages
+   */
   open(request: WatchRequest, sink: WatchSink): OpenWatch
   open<Message>(request: WatchRequest, sink: WatchSink<Message>, form: NewsForm<Message>): OpenWatch
   open(request: WatchRequest, sink: WatchSink<unknown>, form: NewsForm<unknown> = ENCODED_NEWS): OpenWatch {
@@ -153,7 +162,7 @@ export class Watches {
     }
   }
 
-  /** Entries were applied. */
+  /** Called after entries are applied. */
   applied(): void {
     const { rights } = this.#parts.state.machine
     if (rights !== this.#rights) {
@@ -164,18 +173,18 @@ export class Watches {
     else if (this.#passes.length > 0) this.#wakePasses()
   }
 
-  /** A snapshot has replaced the state. */
+  /** Called after a snapshot has replaced the state. */
   stateReplaced(): void {
     this.applied()
   }
 
-  /** Ends all watches, because the node stops. Their clients go on at another one. */
+  /** Ends all watches because the node is stopping. Their clients resume on another node. */
   close(): void {
     this.#timer?.cancel()
     for (const watcher of this.#open) this.#end(watcher)
   }
 
-  // ---- single watchers ----
+  // ---- individual watchers ----
 
   readonly #deliver: Deliver<Watcher> = (watcher, messages, from, upTo) => {
     if (!this.#mayHear(watcher)) return
@@ -186,8 +195,9 @@ export class Watches {
   }
 
   /**
-   * False if a watch is closed, or ends now because its user may not read its range. Whoever began to watch before there were
-   * users may have a name by now: its client comes again, and says so.
+   * Returns false if the watch is closed, or ends it and returns false if its user may not read its range. An
+   * anonymous watch that predates access control ends without an error, so that its client can reconnect with
+   * credentials.
    */
   #mayHear(watcher: Watcher): boolean {
     const { rights } = this.#parts.state.machine
@@ -262,17 +272,17 @@ export class Watches {
 
   // ---- the live pass ----
 
-  /** The place at which a watcher can become live. */
+  /** The position at which a watcher can become live. */
   get #head(): WatchPlace {
     return this.#live?.place ?? { next: this.#parts.state.machine.revision + 1, shown: 0 }
   }
 
-  /** Adds a watcher that is at the head to the live ones, and tells it so. */
+  /** Moves a watcher that has reached the head to the live pass, and sends it a progress message if needed. */
   #goLive(watcher: Watcher, messageIn: (form: NewsForm<unknown>) => unknown): void {
     const head = this.#head
     if (this.#live === undefined) {
       this.#live = new Pass(head)
-      // Now, because the next entries may both make changes and compact them.
+      // Seek now, because the next entries may both make changes and compact them.
       this.#live.seek(this.#parts.state.machine)
     }
     this.#transfer(watcher, this.#live)
@@ -284,7 +294,8 @@ export class Watches {
       const live = this.#live
       const { machine } = this.#parts.state
       const { next } = live.place
-      // Since an earlier turn, the rest may have been compacted, and even be gone. A standby's new copy skips changes, too.
+      // The remaining changes may have been compacted, or even deleted, since an earlier turn. A standby's new copy
+      // also skips changes.
       const mayBeLost = isLate || next <= machine.mirroring.sparseUpTo
       if (!live.reads(machine) || (mayBeLost && next <= machine.compactedRevision)) {
         this.#live = undefined
@@ -327,8 +338,9 @@ export class Watches {
   }
 
   /**
-   * The pass that is furthest behind does half of the reading, and collects the others on its way. So all of them together cost
-   * about two passes over the history at most. The other half goes to the one that is nearly done, and to each in turn.
+   * The pass furthest behind gets half of the reads, and absorbs the others as it advances. So all passes together
+   * cost at most about two scans of the history. The other half alternates between the pass that is closest to done
+   * and each pass in rotation.
    */
   #nextPass(): Pass<Watcher> | undefined {
     const { next, shown } = this.#head
@@ -371,7 +383,7 @@ export class Watches {
     }
   }
 
-  /** The index of the first pass that is not before a place. */
+  /** The index of the first pass at or after a position. */
   #indexOf(place: WatchPlace): number {
     let [low, high] = [0, this.#passes.length]
     while (low < high) {
@@ -398,9 +410,9 @@ export class Watches {
       if (passes[at] === pass) return void passes.splice(at, 1)
   }
 
-  // ---- rounds over all watchers ----
+  // ---- sweeps over all watchers ----
 
-  /** Ends the watches that have lost their permission. Until this reaches one, `#deliver` checks it. */
+  /** Ends the watches that have lost their permission. Until the sweep reaches a watch, `#deliver` checks it. */
   *#checkRights(): Steps {
     for (const watcher of this.#open) yield void this.#mayHear(watcher)
   }
@@ -413,12 +425,15 @@ export class Watches {
     this.#tasks.progress.run()
   };
 
-  /** Tells those without news that there was none. A node that knows no leader is silent, so that they go elsewhere. */
+  /**
+   * Sends progress messages to idle watchers. A node without a leader sends none, so that clients move to another
+   * node.
+   */
   *#tellProgress(): Steps {
     let last = { revision: 0, messageIn: progress(0) }
     for (const watcher of this.#open) {
       const { pass, sink, isQuiet } = watcher
-      // The client may always have other responses waiting. That must not hold up a watch for good.
+      // The client may always have other responses queued. That must not stall a watch forever.
       if (pass === undefined) this.#drained(watcher)
       else if (this.#parts.isCurrent() && this.#mayHear(watcher)) {
         watcher.isQuiet = true
@@ -432,15 +447,15 @@ export class Watches {
 }
 
 /**
- * The reason why a watch cannot have all changes from a revision on; undefined if it can.
+ * Returns why a watch cannot get all changes starting at a revision, or undefined if it can.
  *
- * A watch begins after the last revision that its client has seen. So a client that begins right after the last inherited
- * revision has seen nothing else, and misses nothing: its watch goes on across the gap. One that begins later has seen changes of
- * the old cluster that were not inherited. The end of the gap is a beginning like any other, because clients go there when
- * they are told.
+ * A watch starts after the last revision that its client has seen. So a client that starts right after the last
+ * inherited revision has seen nothing else and misses nothing: its watch continues across the gap. A client that
+ * starts later has seen changes in the old cluster that were not inherited. The end of the gap is also a valid start,
+ * because that is where the error sends clients.
  *
- * One case cannot be told: `recover --force-new-cluster` inherits the whole log of a directory. If its last entries were never
- * committed, a client may have seen others under the same revisions.
+ * One case cannot be detected: `recover --force-new-cluster` inherits a directory's whole log. If its last entries
+ * were never committed, a client may have seen different changes at the same revisions.
  */
 function lostChanges(next: number, { compactedRevision, lineage }: StateMachine): ErrorDetail | undefined {
   const isCompacted = next <= compactedRevision
