@@ -4,30 +4,30 @@ import { type Codec, message, type MessageType, string, uint } from './codec.ts'
 export interface SetArchiveRequest {
   /** Empty to stop archiving. */
   readonly location: string
-  /** 0 leaves it as it is, or takes the default. The same holds for `keepMs`. */
+  /** 0 keeps the current value, or uses the default. Likewise for `keepMs`. */
   readonly lagMs: number
   readonly keepMs: number
 }
 
 /** The state of the archive. Only the leader knows the progress: other nodes leave the fields from `revision` on empty. */
 export interface ArchiveStatus {
-  /** `s3://bucket/path`, or a folder. */
+  /** `s3://bucket/path`, or a directory. */
   readonly location: string
-  /** The folder of this cluster in it. */
+  /** This cluster's directory within the location. */
   readonly folder: string
-  /** The longest time that a change should take to get there, in milliseconds. */
+  /** The target for the maximum time until a change is archived, in milliseconds. */
   readonly lagMs: number
-  /** The time for which a moment stays restorable, in milliseconds. */
+  /** How long a restore point is kept, in milliseconds. */
   readonly keepMs: number
-  /** The newest revision that is known to be there. */
+  /** The latest revision known to be archived. */
   readonly revision: number
-  /** The age of the oldest change that is not known to be there, in milliseconds. */
+  /** The age of the oldest change not known to be archived, in milliseconds. */
   readonly behindMs: number
-  /** The time of the newest base, in milliseconds since 1970; 0 if none is known. */
+  /** The time of the latest base, in Unix milliseconds; 0 if none is known. */
   readonly baseAtMs: number
-  /** The reason why it cannot be written; empty if it can. */
+  /** Why the archive cannot be written; empty if it can. */
   readonly error: string
-  /** The revisions that cannot be restored, in words; empty if there is no gap. */
+  /** Describes the revisions that cannot be restored; empty if there is no gap. */
   readonly warning: string
 }
 

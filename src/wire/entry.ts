@@ -11,18 +11,18 @@ import {
 import { Reader, varintSize, WireError, Writer } from './protobuf.ts'
 
 /**
- * The encoding of log entries, the same on disk and on the wire: field `entries` (1) of LogRecord and of AppendEntries
- * in raft.proto.
+ * The encoding of log entries, which is the same on disk and on the wire: field `entries` (1) of LogRecord and
+ * AppendEntries in raft.proto.
  *
  * An entry has exactly one encoding: fields 1 to 5 in order, each once, including zeros. The checksum covers these
- * bytes, so everything else is refused, even unknown fields. Later versions can add to an entry's data, or use a new
+ * bytes, so anything else is refused, even unknown fields. Later versions can extend an entry's data, or use a new
  * feature level.
  *
- * Memory: entries that were sealed or decoded together are views of one buffer. Keeping one of them keeps the whole
- * buffer. `sealEntries` allocates a buffer for these entries only. `decodeEntries` returns views of its input, so the
- * caller must make sure that the input is not much larger than the entries. A record of the log store is not. From a
- * received frame, entries are copied if they make up less than three quarters of it. State that outlives the log's tail
- * in memory must copy what it needs from an entry's data.
+ * Memory: entries that were sealed or decoded together are views of one buffer, so keeping one keeps the whole
+ * buffer. `sealEntries` allocates a buffer for just these entries. `decodeEntries` returns views of its input, so the
+ * caller must ensure that the input is not much larger than the entries. That holds for a record of the log store.
+ * Entries in a received frame are copied if they make up less than three quarters of it. State that outlives the
+ * in-memory log tail must copy what it needs from an entry's data.
  */
 
 const ENTRY_TAG = 0x0a
@@ -41,10 +41,10 @@ export class ChecksumError extends WireError {
   }
 }
 
-/** An entry is of a kind that this version does not know. Its bytes are intact. */
+/** An entry is intact, but its kind is unknown to this version. */
 export class UnknownKindError extends WireError {}
 
-/** The size of the checksum field, which is the last of an entry. */
+/** The size of the checksum field, which comes last in an entry. */
 const CHECKSUM_SIZE = 5
 
 /**
@@ -97,7 +97,7 @@ class EncodedEntry implements LogEntry {
     return this.#seed === (checksum | 0)
   }
 
-  /** True if `next` begins in the same buffer where this entry ends. */
+  /** True if `next` starts right after this entry in the same buffer. */
   isFollowedBy(next: LogEntry | undefined): next is EncodedEntry {
     return (
       next instanceof EncodedEntry && next.#buffer === this.#buffer && next.#start === this.#start + this.size
@@ -123,7 +123,7 @@ export const sealEntries: SealEntries = (
     const body = bodySize(previous.index + 1 + i, term, proposals[i]!.data.length)
     size += 1 + varintSize(body) + body
   }
-  // Do not use Node's pool. An entry lives long and would keep unrelated data in the pool alive.
+  // Avoid Node's buffer pool: entries are long-lived and would keep unrelated pooled data alive.
   const buffer = Buffer.allocUnsafeSlow(size)
   const writer = new Writer(buffer)
   const entries: LogEntry[] = []
@@ -153,14 +153,14 @@ function bodySize(index: number, term: number, length: number): number {
 }
 
 /**
- * Decodes consecutive entries and checks them: indexes without gaps, terms that never decrease, and chained checksums.
- * The entries are views of `bytes`.
+ * Decodes consecutive entries and verifies that indexes have no gaps, terms never decrease, and checksums are
+ * chained. The entries are views of `bytes`.
+ *
+ * Throws a ChecksumError if a checksum does not match, an UnknownKindError for an entry of an unknown kind, and a
+ * plain WireError if the bytes are not consecutive entries.
  *
  * @param previousChecksum the checksum of the entry before the first. If undefined, the first entry's own checksum is
- * not checked.
- *
- * Throws a ChecksumError if a checksum does not match, and another WireError if the bytes are not consecutive entries
- * or have one of an unknown kind (UnknownKindError).
+ *   not verified.
  */
 export function decodeEntries(bytes: Uint8Array, previousChecksum: number | undefined): LogEntry[] {
   const reader = new Reader(bytes)
@@ -176,7 +176,10 @@ export function decodeEntries(bytes: Uint8Array, previousChecksum: number | unde
   return entries
 }
 
-/** Throws a WireError unless `entry` continues the chain from this checksum. Reads its bytes only if that is not known yet. */
+/**
+ * Throws a WireError unless `entry` continues the chain from this checksum. Reads its bytes only if not already
+ * verified.
+ */
 export function verifyChain(entry: LogEntry, previousChecksum: number): void {
   if (entry instanceof EncodedEntry && entry.hasSeed(previousChecksum)) return
   decodeEntries(entry.encoded, previousChecksum)

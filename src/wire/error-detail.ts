@@ -35,15 +35,17 @@ import { WireError } from './protobuf.ts'
 import { reasonInWords } from './reason-in-words.ts'
 
 /**
- * An error on the wire (message ErrorDetail of kv.proto), and on its way there: a refusal has this form from the place where it is
- * made. Clients use its fields and never parse its text.
+ * An error as sent on the wire (message ErrorDetail of kv.proto). Refusals are created in this form and keep it
+ * throughout. Clients use its fields and never parse its text.
  */
 export interface ErrorDetail {
   readonly code: ErrorCode
-  /** Tells errors of the same code apart. Undefined if the code says it all. INVALID_ARGUMENT always has one. */
+  /**
+   * Distinguishes errors with the same code. Undefined if the code is sufficient. INVALID_ARGUMENT always has one.
+   */
   readonly reason?: ErrorReason
   readonly message: string
-  /** The request was not executed and will not be. Says nothing about earlier tries of the same write. */
+  /** The request was not executed and will not be. Implies nothing about earlier attempts at the same write. */
   readonly notExecuted: boolean
   /** For NOT_LEADER: the leader, if it is known. */
   readonly leader: LeaderHint | undefined
@@ -58,17 +60,20 @@ export function refusal(code: Exclude<ErrorCode, 'INVALID_ARGUMENT'>, message: s
   return { code, message, notExecuted: true, leader: undefined }
 }
 
-/** The same with a reason, which has its code. */
+/** Like `refusal`, with a reason that determines the code. */
 export function refusalFor(reason: ErrorReason, message: string): ErrorDetail {
   return { code: REASONS[reason], reason, message, notExecuted: true, leader: undefined }
 }
 
-/** The refusal of a request that is wrong in a way that no program needs to recognise. `message` says what is wrong with it. */
+/**
+ * Refuses a request that is invalid in a way that no program needs to recognize. `message` says what is wrong with
+ * it.
+ */
 export function invalid(message: string): ErrorDetail {
   return refusalFor('INVALID_REQUEST', message)
 }
 
-/** The error codes in the order of their numbers on the wire, from 1 (enum ErrorCode of kv.proto). */
+/** The error codes in wire order, numbered from 1 (enum ErrorCode of kv.proto). */
 const CODES: readonly ErrorCode[] = Object.freeze([
   'UNAVAILABLE',
   'NOT_LEADER',
@@ -166,7 +171,7 @@ export function decodeErrorDetail(bytes: Uint8Array): ErrorDetail {
   return errorDetail.decode(bytes)
 }
 
-/** The error in the trailers of a call, whose values are base64. Undefined if there is none, or none that can be read. */
+/** The error in a call's trailers, whose values are base64. Undefined if it is missing or unreadable. */
 export function errorIn(
   trailers: Pick<ReadonlyMap<string, string>, 'get'> | undefined,
 ): ErrorDetail | undefined {
@@ -180,14 +185,14 @@ export function errorIn(
   }
 }
 
-/** The detail for an error with which a node refuses a request. */
+/** Converts an error into a refusal of the request. */
 export function detailFrom({ code, message, reason }: BalsaError): ErrorDetail {
   const detail = { code, message, notExecuted: true, leader: undefined }
   return reason === undefined ? detail : { ...detail, reason }
 }
 
 /**
- * Converts an error into the one for a caller whose request was sent only once. The outcome of a write is unknown
+ * Converts a detail into the error for a caller whose request was sent only once. The outcome of a write is unknown
  * unless the detail says that it was not executed. The outcome of a read is never unknown.
  */
 export function toError(detail: ErrorDetail, { write }: { write: boolean }): BalsaError {

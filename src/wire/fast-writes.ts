@@ -5,10 +5,15 @@ import { decodeCommand } from './command.ts'
 import { bytes, list, message, type MessageType, ownBytes, packed, uint } from './codec.ts'
 import { type Reader, varintSize, type Writer } from './protobuf.ts'
 
-/** The most bytes of a fast write. Votes carry all that a node holds, so a larger one goes the normal way. */
+/**
+ * The maximum size of a fast write. Votes carry every write that a node holds, so larger ones take the normal path.
+ */
 export const MAX_FAST_BYTES = 64 * 1024
 
-/** True if a write can be a fast one: its answer is only that it is done. That of others depends on their place in the log. */
+/**
+ * True if a write can be fast: its response is a plain acknowledgment. Other responses depend on the write's position
+ * in the log.
+ */
 export function mayBeFast(operation: Operation): boolean {
   switch (operation.type) {
     case 'put':
@@ -22,7 +27,7 @@ export function mayBeFast(operation: Operation): boolean {
   }
 }
 
-/** Returns the keys that such a write changes, as latin1 strings. Undefined for any other. */
+/** Returns the keys that a write changes, as latin1 strings. Undefined if it cannot be a fast write. */
 export function fastKeys(operation: Operation): string[] | undefined {
   if (!mayBeFast(operation)) return undefined
   if (operation.type === 'putMany') return operation.puts.map(({ key }) => keyString(key))
@@ -37,14 +42,14 @@ export interface HeldWrite {
   readonly command: Uint8Array
 }
 
-/** Writes that went to disk together. */
+/** Writes that were persisted together. */
 export interface HeldRecord {
-  /** Grows with each record of a node. */
+  /** Increases with each record on a node. */
   readonly id: number
   readonly writes: readonly HeldWrite[]
 }
 
-/** The changes of a node's records since the last write to disk. */
+/** The changes to a node's records since the last disk write. */
 export interface HeldChanges {
   readonly added: HeldRecord | undefined
   /** The ids of the records that are no longer needed. */
@@ -63,7 +68,7 @@ export function encodeHeldWrites(writes: readonly HeldWrite[]): Uint8Array {
   return heldWrites.encode({ writes })
 }
 
-/** Decodes the writes of a record. The commands have memory of their own. Throws a WireError. */
+/** Decodes the writes of a record. The commands are copied. Throws a WireError. */
 export function decodeHeldWrites(bytes: Uint8Array): readonly HeldWrite[] {
   return heldWrites.decode(bytes).writes
 }
@@ -72,7 +77,7 @@ const recovery = message<{ readonly commands: readonly Uint8Array[] }>({
   commands: [1, list(bytes, 'commands')],
 })
 
-/** Encodes the data of a log entry of kind RECOVERY: commands as they are. */
+/** Encodes the data of a log entry of kind RECOVERY. The commands are copied unchanged. */
 export function encodeRecovery(commands: readonly Uint8Array[]): Uint8Array {
   return recovery.encode({ commands })
 }
@@ -82,12 +87,15 @@ export function decodeRecovery(data: Uint8Array): Command[] {
   return recovery.decode(data).commands.map(decodeCommand)
 }
 
-/** The way in which a node holds a fast write. The write is done if enough nodes hold it in the same way. */
+/**
+ * The conditions under which a node holds a fast write. The write is complete once enough nodes hold it under the
+ * same conditions.
+ */
 export interface Holding {
   readonly term: number
-  /** The index of the configuration in force. */
+  /** The index of the current configuration. */
   readonly configuration: number
-  /** The checksum of the users and roles that the node goes by. */
+  /** The checksum of the node's users and roles. */
   readonly rights: number
   /** From the leader: the number of nodes that must hold the write, itself included. 0 from a follower. */
   readonly quorum: number
@@ -95,13 +103,13 @@ export interface Holding {
 
 const NO_HOLDING: Holding = Object.freeze({ term: 0, configuration: 0, rights: 0, quorum: 0 })
 
-/** The requests that a node holds in the same way, and those that it does not hold. */
+/** The requests that a node holds under the same conditions, and those that it does not hold. */
 export interface Holdings extends Holding {
   readonly held: readonly number[]
   readonly notHeld: readonly number[]
 }
 
-/** The id of a request, in a list. */
+/** A request id in a packed list. */
 const id = {
   size: varintSize,
   write: (writer: Writer, value: number) => writer.varint(value),
@@ -117,14 +125,14 @@ export const holdings: MessageType<Holdings> = message<Holdings>({
   rights: [6, uint],
 })
 
-/** Collects what a node says of fast writes, and writes it as messages Holdings of kv.proto. */
+/** Collects a node's responses to fast writes, and writes them as Holdings messages of kv.proto. */
 export class HoldingsWriter {
   readonly #field: number
   #holding = NO_HOLDING
   #held: number[] = []
   #notHeld: number[] = []
 
-  /** @param field the number of the field that the messages get */
+  /** @param field the field number to write the messages under */
   constructor(field: number) {
     this.#field = field
   }
@@ -133,7 +141,7 @@ export class HoldingsWriter {
     return this.#held.length + this.#notHeld.length === 0
   }
 
-  /** This node holds a write. Writes a message if it held those before in another way. */
+  /** Records that this node holds a write. First flushes earlier writes if they were held under other conditions. */
   held(writer: Writer, id: number, holding: Holding): void {
     if (holding !== this.#holding) this.write(writer)
     this.#holding = holding
@@ -144,7 +152,7 @@ export class HoldingsWriter {
     this.#notHeld.push(id)
   }
 
-  /** Writes a message of all that was collected since the last one. */
+  /** Writes everything collected since the last message. */
   write(writer: Writer): void {
     if (this.empty) return
     holdings.write(writer, this.#field, { ...this.#holding, held: this.#held, notHeld: this.#notHeld }, true)

@@ -2,24 +2,24 @@ import { bool, bytes, message, type MessageType, string, uint } from './codec.ts
 
 /** Cluster.Follow: makes a cluster follow `source`, or promotes it. */
 export interface FollowRequest {
-  /** Endpoints, separated by commas. */
+  /** Comma-separated endpoints. */
   readonly source: string
   readonly prefix: Uint8Array
   readonly promote: boolean
   /** Promotes even with an incomplete copy. */
   readonly force: boolean
-  /** Allows a new copy of a source that cannot be verified. */
+  /** Allows recopying a source that cannot be verified. */
   readonly recopy?: boolean
 }
 
 export interface FollowResponse {
   /** The revision of the source or, after a promotion, the one at which the cluster continues. */
   readonly revision: number
-  /** After a promotion, the last revision that was taken from the source. */
+  /** After a promotion, the last revision received from the source. */
   readonly lastRevision: number
 }
 
-/** The progress of a cluster that follows another one, as its leader sees it. */
+/** The progress of a standby, as seen by its leader. */
 export interface FollowStatus {
   readonly source: string
   /** As UTF-8 text. */
@@ -27,17 +27,18 @@ export interface FollowStatus {
   /** True while the copy is incomplete. */
   readonly copying: boolean
   readonly revision: number
-  /** The source's revision when it last answered; 0 if it has not answered this leader. */
+  /** The source's revision in its last response; 0 if it has not responded to this leader. */
   readonly sourceRevision: number
-  /** The age of the newest state of the source that has arrived in full. It counts from the leader's election at most. */
+  /**
+   * The age of the latest fully received state of the source. Never more than the time since the leader's election.
+   */
   readonly lagMs: number
-  /** The reason why it makes no progress; empty if it does. */
+  /** Why the standby is not making progress; empty if it is. */
   readonly error: string
-  /** True if it waits for an operator, because the source differs or cannot be verified. */
+  /** True if it is waiting for an operator, because the source differs or cannot be verified. */
   readonly stopped?: boolean
 }
 
-/** The codec for the request. */
 export const followRequest: MessageType<FollowRequest> = message<FollowRequest>({
   source: [1, string],
   prefix: [2, bytes],
@@ -46,13 +47,11 @@ export const followRequest: MessageType<FollowRequest> = message<FollowRequest>(
   recopy: [5, bool],
 })
 
-/** The codec for the response. */
 export const followResponse: MessageType<FollowResponse> = message<FollowResponse>({
   revision: [1, uint],
   lastRevision: [2, uint],
 })
 
-/** The codec for the status. */
 export const followStatus: MessageType<FollowStatus> = message<FollowStatus>({
   source: [1, string],
   prefix: [2, string],

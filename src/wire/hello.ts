@@ -12,7 +12,7 @@ import {
   unlessZero,
 } from './codec.ts'
 
-/** The meaning of a refusal for a node beyond the stream that it ends. See Verdict in raft.proto. */
+/** The consequences of a refusal for a node, beyond closing the stream. See Verdict in raft.proto. */
 export type Verdict = 'none' | 'olderCopy' | 'leftBehind' | 'withdrawn' | 'notMember'
 
 /** The first frame that each side sends on a peer stream. */
@@ -22,7 +22,7 @@ export interface Hello {
   /** A hash of the cluster's name and its initial members. */
   readonly clusterId: Uint8Array
   readonly from: string
-  /** A random number, drawn when the sender's data directory was created. */
+  /** A random number, chosen when the sender's data directory was created. */
   readonly incarnation: number
   readonly to: string
   readonly features: readonly string[]
@@ -30,26 +30,26 @@ export interface Hello {
   readonly clientAddress: string
   /** The reason for refusing the stream. Empty if it is not refused. */
   readonly refusal: string
-  /** The last starts of the sender's data directory, the current one last. */
+  /** The latest starts of the sender's data directory, ending with the current one. */
   readonly starts: readonly Start[]
   /** True if the sender knows a leader and is connected to a majority. */
   readonly inMajority: boolean
   readonly verdict: Verdict
-  /** True if the sender has never taken part in the cluster. */
+  /** True if the sender has never participated in the cluster. */
   readonly isNew: boolean
-  /** The address at which other nodes reach the sender. Empty if they have to go by their own settings. */
+  /** The address at which other nodes reach the sender. Empty if they must use their own settings. */
   readonly peerAddress: string
-  /** The highest feature level that the sender knows. */
+  /** The highest feature level that the sender supports. */
   readonly featureLevel: number
-  /** The size of the sender's disk in bytes. Undefined if it does not know or say it. */
+  /** The size of the sender's disk in bytes. Undefined if unknown or not reported. */
   readonly diskBytes?: number | undefined
-  /** The sender's memory limit in bytes. Undefined if it does not know or say it. */
+  /** The sender's memory limit in bytes. Undefined if unknown or not reported. */
   readonly memoryBytes?: number | undefined
   /** The members as the sender knows them. Undefined while the cluster has its initial ones. */
   readonly members?: KnownMembers | undefined
 }
 
-/** The members with their addresses for other nodes, as far as those are recorded. */
+/** The members with their peer addresses, where recorded. */
 export interface KnownMembers {
   /** The index of the configuration that they are from. */
   readonly index: number
@@ -66,11 +66,11 @@ export interface MemberAddress {
  * virtual machine, a restored disk): the next start of each duplicate has the same count but a different random number.
  */
 export interface Start {
-  /** 1 at the directory's first start, then one more each time. */
+  /** 1 on the directory's first start, then incremented each time. */
   readonly count: number
   /** A random number from 1 to 2^52 − 1. */
   readonly random: number
-  /** The newest batch of the log on disk, when the node started or was last heard from. */
+  /** The latest log batch on disk when the node started or was last seen. */
   readonly logBatch: number
 }
 

@@ -1,12 +1,13 @@
 import type { ClusterIds, ClusterRef } from './types.ts'
 
 /**
- * The relation of a cluster to a known one. `unconfirmed`: it has the same id, but has not shown the identity. `unrelated` also
- * covers two clusters that each claim to continue the other, if nothing tells which claim is true.
+ * How a cluster relates to a known one. `unconfirmed`: it has the same id, but has not presented an identity.
+ * `unrelated` also covers two clusters that each claim to succeed the other, if there is no way to tell which claim
+ * is true.
  */
 export type Kinship = 'same' | 'unconfirmed' | 'successor' | 'ancestor' | 'unrelated'
 
-/** Determines what `other` is to `known`. */
+/** Determines how `other` relates to `known`. */
 export function kinshipOf(other: ClusterIds, known: ClusterIds): Kinship {
   if (isSame(other.clusterId, known.clusterId)) {
     // After a failback under the old name, the new cluster has its own id among its ancestors.
@@ -25,7 +26,10 @@ export function mayBeSame(one: ClusterRef, other: ClusterRef): boolean {
   return !one.identity?.length || !other.identity?.length || isSame(one.identity, other.identity)
 }
 
-/** The evidence that one cluster continues another: 2 by identity, 1 by id where an identity is unknown, 0 for none. */
+/**
+ * The strength of the evidence that one cluster succeeds another: 2 by identity, 1 by id if an identity is unknown, 0
+ * for none.
+ */
 function descent(cluster: ClusterIds, { clusterId, identity }: ClusterRef): number {
   let evidence = 0
   for (const ancestor of ancestorsOf(cluster)) {
@@ -36,7 +40,7 @@ function descent(cluster: ClusterIds, { clusterId, identity }: ClusterRef): numb
   return evidence
 }
 
-/** The ancestors of a cluster, the newest first. */
+/** The ancestors of a cluster, newest first. */
 export function ancestorsOf({ ancestors, ancestorIdentities }: ClusterIds): ClusterRef[] {
   return ancestors.map((clusterId, i) => {
     const identity = ancestorIdentities?.[i]

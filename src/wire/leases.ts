@@ -11,34 +11,34 @@ import {
 } from './codec.ts'
 import { type Reader, varintSize, WireError, WireType, type Writer } from './protobuf.ts'
 
-/** The largest id of a lease. Clients choose ids, and those of etcd are positive numbers of 64 bits with a sign. */
+/** The maximum lease id. Clients can choose ids, and etcd's are positive signed 64-bit integers. */
 export const LARGEST_LEASE = 2n ** 63n - 1n
 const TOO_LARGE = 'a lease id must be at most 2^63 - 1'
 
 /** Renewals of leases with at least this TTL, in milliseconds, go through the log. */
 export const LONG_LEASE_MS = 5 * 60_000
 
-/** The number of leases that a list requests at a time. A page takes the leader a few milliseconds. */
+/** The page size for listing leases. A page takes the leader a few milliseconds. */
 const PAGE_LEASES = 2000
 
-/** The lower bits of an id are written as four bytes, so that the rest is a number that needs no bigint. */
+/** The low bits of an id are written as four bytes, so that the rest fits in a number without needing a bigint. */
 const LOW_BITS = 28n
 const LOW = 2 ** 28
 
-/** The size of a field with the id of a lease, in bytes. 0n stands for no lease, and is omitted. */
+/** The size of a lease id field, in bytes. 0n means no lease, and is omitted. */
 export function leaseFieldSize(id: bigint): number {
   if (id === 0n) return 0
   return id < 1n << 56n ? 1 + varintSize(Number(id)) : 10
 }
 
-/** Writes the id of a lease as a field, unless it is 0n. The field number must be below 16. */
+/** Writes a lease id as a field, unless it is 0n. The field number must be below 16. */
 export function writeLease(writer: Writer, field: number, id: bigint): void {
   if (id === 0n) return
   writer.tag(field, WireType.Varint)
   writeLeaseId(writer, id)
 }
 
-/** Writes the id of a lease without a tag, as an element of a packed field. */
+/** Writes a lease id without a tag, as an element of a packed field. */
 function writeLeaseId(writer: Writer, id: bigint): void {
   const high = Number(id >> LOW_BITS)
   const low = Number(id & BigInt(LOW - 1))
@@ -49,7 +49,7 @@ function writeLeaseId(writer: Writer, id: bigint): void {
   writer.varint(high)
 }
 
-/** Reads the id of a lease. Throws WireError if it is above 2^63 − 1. */
+/** Reads a lease id. Throws WireError if it is above 2^63 − 1. */
 export function readLease(reader: Reader): bigint {
   let low = 0
   let high = 0
@@ -67,7 +67,7 @@ export function readLease(reader: Reader): bigint {
   throw new WireError(TOO_LARGE)
 }
 
-/** The id of a lease, with a field number below 16. */
+/** A lease id. The field number must be below 16. */
 export const leaseId: FieldType<bigint> = Object.freeze({
   wireType: WireType.Varint,
   missing: () => 0n,
@@ -86,17 +86,17 @@ export const leaseIds: FieldType<readonly bigint[]> = packed(
   'leases',
 )
 
-/** A question about leases, which only the leader can answer. */
+/** A query about leases, which only the leader can serve. */
 export interface LeaseQuery {
-  /** None: all that there are, without their keys. */
+  /** Empty: all leases, without their keys. */
   readonly leases: readonly bigint[]
-  /** Gives each of them its full time again. */
+  /** Resets each lease to its full TTL. */
   readonly renew: boolean
-  /** Asks for their keys, too. */
+  /** Also returns their keys. */
   readonly keys: boolean
   /**
-   * To renew a lease that has keys takes the right to write one of them, and to list all leases that to read all of their keys.
-   * Default: any user can.
+   * Renewing a lease that has keys requires write permission on one of them, and listing all leases requires read
+   * permission on all of their keys. By default, any user can do both.
    */
   readonly etcdRules?: boolean | undefined
   /** The maximum number of leases in a list, which is ordered by id. Default: all. Release 0a3e9326 always lists all. */
@@ -105,19 +105,19 @@ export interface LeaseQuery {
   readonly after?: bigint | undefined
 }
 
-/** The answer for one lease. */
+/** The result for one lease. */
 export interface LeaseStatus {
-  /** 0: there is no such lease, or no longer. */
+  /** 0 if the lease does not exist or has ended. */
   readonly ttlMs: number
-  /** The time that it has left if it is not renewed. */
+  /** The time remaining unless it is renewed. */
   readonly leftMs: number
-  /** Its keys in order, if they were asked for. */
+  /** Its keys in order, if requested. */
   readonly keys: readonly Uint8Array[]
-  /** Only if all leases were asked for. */
+  /** Set only when listing all leases. */
   readonly id?: bigint | undefined
 }
 
-/** The leases in a response, and whether a list continues after them. */
+/** The leases in a response, and whether more follow. */
 export interface LeasePage {
   readonly leases?: readonly LeaseStatus[] | undefined
   readonly more?: boolean | undefined
@@ -129,7 +129,7 @@ export async function* leasePages(
 ): AsyncIterable<readonly LeaseStatus[]> {
   for (let after = 0n; ;) {
     const page = await request({ leases: [], keys: false, renew: false, limit: PAGE_LEASES, after })
-    // If an older release has become the leader meanwhile, it starts from the beginning.
+    // If a node of an older release has become leader in the meantime, it lists from the beginning.
     const leases = page?.leases?.filter(({ id = 0n }) => id > after) ?? []
     yield leases
     if (page?.more !== true || leases.length === 0) return

@@ -2,10 +2,11 @@ import { type Fields, type FieldType, message, type MessageType, type OneOf, one
 import { Level } from './feature-level.ts'
 
 /**
- * The fields of a message in the log, each as `[number, type, level]`. A node that does not know a field skips it and diverges, so
- * a value needs the level of every field that it sets. A field that is as old as its message has the level `First`.
+ * The fields of a message in the log, each as `[number, type, level]`. A node skips unknown fields and would diverge,
+ * so a value requires the level of every field that it sets. A field that is as old as its message has the level
+ * `First`.
  *
- * Describe nested messages and enums with this file too. Otherwise their parts have no levels.
+ * Describe nested messages and enums with these helpers too. Otherwise their parts have no levels.
  */
 export type LeveledFields<T> = {
   readonly [Name in keyof T]-?: Name extends 'type'
@@ -13,7 +14,7 @@ export type LeveledFields<T> = {
     : readonly [number, FieldType<T[Name]>, Level] | Leveled<OneOf<T[Name]>, T[Name]>
 }
 
-/** A description that can tell which feature level a value needs. */
+/** A description that can report which feature level a value requires. */
 type Leveled<Description, V> = Description & { readonly levelOf: (value: V) => number }
 
 /** The members of a oneof by type, each as `[number, type, level]`, plus a property name as in `OneOf`. */

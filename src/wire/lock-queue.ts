@@ -1,4 +1,4 @@
-/** The number of keys, or of revisions, that a waiter reads first. */
+/** The number of keys, or revisions, covered by a waiter's first read. */
 const FIRST_SPAN = 8
 
 /** The keys of a queue that were created in a span of revisions. */
@@ -17,12 +17,13 @@ export interface QueuePage<Entry> {
 }
 
 /**
- * Finds a waiter's own place in the queue of a lock or an election, and the place right before it, without fetching the whole
- * queue. Keys are ordered by lease, not by age, so a waiter with many before it reads ever longer spans of revisions before its own.
+ * Finds a waiter's own entry in a lock or election queue, and the entry just ahead of it, without fetching the whole
+ * queue. Keys are ordered by lease, not by age, so a waiter with many others ahead of it reads increasingly long
+ * spans of revisions before its own.
  *
- * @param token the revision that created the waiter's place
- * @param isPlace false for other keys under the same prefix
- * @returns as of `revision`: the places that `token` created, and the newest older one, if any
+ * @param token the revision that created the waiter's entry
+ * @param isWaiter false for other keys under the same prefix
+ * @returns as of `revision`: the entries that `token` created, and the newest older one, if any
  */
 export async function findNeighbors<Entry extends { readonly createRevision: number }>(
   token: number,

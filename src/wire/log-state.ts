@@ -3,7 +3,7 @@ import { converted, fixed32, message, string, uint, unlessZero } from './codec.t
 
 /** The record that every batch of the log store updates (message LogState of raft.proto). */
 export interface LogState {
-  /** Grows by one with each synced batch. */
+  /** Incremented with each synced batch. */
   readonly batchNumber: number
   readonly currentTerm: Term
   /** The candidate that this node voted for in `currentTerm`. */
@@ -22,7 +22,7 @@ export interface LogState {
   readonly boundary: LogPosition
 }
 
-/** A state as it is encoded. */
+/** The encoded form of the state. */
 interface EncodedState extends Omit<LogState, 'boundary'> {
   readonly boundaryIndex: LogIndex
   readonly boundaryTerm: Term
@@ -45,7 +45,7 @@ const logState = converted<EncodedState, LogState>(
     abstainsMs: [12, uint],
     heldRecords: [13, uint],
   }),
-  // Written out, because it is part of every append, and V8 copies the rest of an object slowly.
+  // Listed explicitly, because this runs on every append and object rest is slow in V8.
   (state) => ({
     batchNumber: state.batchNumber,
     currentTerm: state.currentTerm,
@@ -67,7 +67,7 @@ const logState = converted<EncodedState, LogState>(
   }),
 )
 
-/** Encodes the log's state. Throws a WireError if a number is not a whole number from 0 to 2^53 − 1. */
+/** Encodes the log's state. Throws a WireError if a number is not an integer from 0 to 2^53 − 1. */
 export function encodeLogState(state: LogState): Uint8Array {
   return logState.encode(state)
 }

@@ -1,6 +1,6 @@
 import { bool, bytes, type Codec, list, message, string, uint } from './codec.ts'
 
-/** The ways to change a member. Message MemberChange of cluster.proto describes them. */
+/** The actions that change a member. Message MemberChange of cluster.proto describes them. */
 export const MEMBER_ACTIONS = ['learner', 'voter', 'remove', 'update', 'replace'] as const
 export type MemberAction = (typeof MEMBER_ACTIONS)[number]
 
@@ -9,12 +9,12 @@ export interface MemberChangeRequest {
   /** One of MEMBER_ACTIONS. */
   readonly action: string
   readonly id: string
-  /** Addresses are empty where they stay as they are. */
+  /** An empty address is left unchanged. */
   readonly peerAddress: string
   readonly clientAddress: string
-  /** 0 if it is not known. */
+  /** 0 if unknown. */
   readonly incarnation: number
-  /** The highest feature level that the node knows. Counts if the incarnation is known. */
+  /** The highest feature level that the node supports. Ignored if the incarnation is unknown. */
   readonly featureLevel: number
 }
 

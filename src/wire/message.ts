@@ -3,21 +3,21 @@ import { decodeEntries, encodedRuns } from './entry.ts'
 import { type Hello, hello as helloMessage } from './hello.ts'
 import { assertOnce, assertRoom, Reader, WireError, Writer } from './protobuf.ts'
 
-// Written by hand, unlike most messages: entries are copied without being encoded again, and checked against the rest of their
+// Handwritten, unlike most codecs: entries are copied without re-encoding, and validated against the rest of their
 // message.
 
 /** A decoded frame of a peer stream: a hello, or messages. */
 export interface PeerFrame {
   readonly hello: Hello | undefined
   readonly messages: Message[]
-  /** The newest batch of the log on the sender's disk; 0 if it does not say. */
+  /** The latest log batch on the sender's disk; 0 if not reported. */
   readonly logBatch: number
 }
 
 /**
- * Encodes a frame of messages. Entries are copied as they are, not encoded again.
+ * Encodes a frame of messages. Entries are copied without re-encoding.
  *
- * @param logBatch the newest batch of the log on this node's disk; 0 to leave it out
+ * @param logBatch the latest log batch on this node's disk; 0 to omit it
  */
 export function encodePeerFrame(messages: readonly Message[], logBatch = 0): Uint8Array {
   let size = 0
@@ -32,7 +32,7 @@ export function encodePeerFrame(messages: readonly Message[], logBatch = 0): Uin
   return writer.finish()
 }
 
-/** Approximate size of a message in bytes. Not too low if node ids are short. */
+/** The approximate size of a message in bytes. An upper bound if node ids are short. */
 export function sizeHint(message: Message): number {
   let size = 128
   if (message.type === 'append') for (const entry of message.entries) size += entry.size
@@ -93,7 +93,7 @@ function writeMessage(writer: Writer, message: Message): void {
       writer.optionalUint(3, message.leaderCommit)
       break
     case 'timeoutNow':
-      break // the envelope says everything
+      break // no fields beyond the envelope
   }
   writer.end(body)
 }
@@ -113,14 +113,14 @@ const BODY_FIELD: Readonly<Record<Message['type'], number>> = Object.freeze({
 })
 
 /**
- * Decodes a frame of a peer stream. The entries of each append are checked: their checksums must continue the chain
- * from the message's prevChecksum. They are copied, or remain in the frame if it holds little else. Keeping them
- * therefore uses at most a third more memory than they need.
+ * Decodes a frame of a peer stream. The entries of each append are verified: their checksums must continue the chain
+ * from the message's prevChecksum. They are copied, unless the frame holds little else, so keeping them uses at most
+ * a third more memory than they need.
  *
- * Throws a WireError if any part is invalid (a ChecksumError for a wrong checksum). Then the whole frame must be
+ * Throws a WireError if any part is invalid (a ChecksumError for a wrong checksum). The whole frame must then be
  * ignored.
  *
- * @param sender the id that the messages most likely name, as is `receiver`. Neither affects the result.
+ * @param sender the expected sender id. Like `receiver`, it is only an optimization and does not affect the result.
  */
 export function decodePeerFrame(bytes: Uint8Array, sender = '', receiver = ''): PeerFrame {
   const reader = new Reader(bytes)
@@ -189,7 +189,8 @@ function readMessage(reader: Reader, sender: string, receiver: string): Message 
 }
 
 /**
- * Frequent messages are written out instead of using a spread. V8 needs a microsecond for each property after a spread.
+ * Frequent messages list their properties explicitly, because V8 takes a microsecond for each property after a
+ * spread.
  */
 function readBody(envelope: Envelope, field: number, body: Reader): Message {
   const { from, to, term } = envelope
@@ -261,8 +262,8 @@ function readVoteReply(envelope: Envelope, type: RequestVoteReply['type'], body:
 }
 
 /**
- * Reads the varint fields 1 to 5 of a message. Another field, with the tag `commandsTag`, may have commands. They are copied
- * into `commands`.
+ * Reads varint fields 1 to 5 of a message. Any commands in the field with the tag `commandsTag` are copied into
+ * `commands`.
  */
 function readNumbers(
   body: Reader,
@@ -343,12 +344,12 @@ function readAppend({ from, to, term }: Envelope, body: Reader): AppendEntries {
   }
 }
 
-/** The largest share of a buffer that may be other data than the entries that keep it. */
+/** The maximum share of a buffer retained by entries that may be other data. */
 const REST = 1 / 4
 
 /**
  * Returns the bytes in a buffer that holds little else, because entries keep their whole buffer in memory. A large
- * message already has a buffer of its own, which consists almost only of entries.
+ * message already has its own buffer, which consists almost entirely of entries.
  */
 function ownBytes(runs: readonly Uint8Array[]): Uint8Array {
   const [run] = runs

@@ -22,17 +22,19 @@ import {
 } from './revision-record.ts'
 import type { ClusterRef, KeyEntry } from './types.ts'
 
-/** The archive that a cluster keeps. */
+/** The settings of a cluster's archive. */
 export interface ArchiveSettings {
-  /** A folder or `s3://bucket/path`, without credentials. */
+  /** A directory or `s3://bucket/path`, without credentials. */
   readonly location: string
-  /** This cluster's own folder there. */
+  /** This cluster's directory within the location. */
   readonly folder: string
   readonly lagMs: number
   readonly keepMs: number
 }
 
-/** Names the folder of a new archive. The random part keeps apart clusters that were founded under the same name. */
+/**
+ * Names the directory of a new archive. The random suffix separates clusters that were founded with the same name.
+ */
 export function newArchiveFolder(clusterName: string, nowMs: number, random: Uint8Array): string {
   const day = new Date(nowMs).toISOString().slice(0, 10)
   return `${clusterName.replace(/[^\w-]/g, '_').slice(0, 64)}-${day}-${Buffer.from(random).toString('hex')}`
@@ -40,15 +42,17 @@ export function newArchiveFolder(clusterName: string, nowMs: number, random: Uin
 
 /** The cluster that a standby follows. */
 export interface FollowSettings {
-  /** Its endpoints, separated by commas. */
+  /** Its comma-separated endpoints. */
   readonly source: string
   /** Its cluster id. */
   readonly sourceId: Uint8Array
   readonly prefix: Uint8Array
   readonly sourceIdentity?: Uint8Array | undefined
-  /** The clusters that the source continues, the newest first. */
+  /** The source's ancestors, newest first. */
   readonly sourceAncestors?: readonly ClusterRef[]
-  /** True from an operator's permission to copy a source that cannot be verified, until the standby has that source's keys. */
+  /**
+   * Set when an operator allows recopying a source that cannot be verified, until the standby has that source's keys.
+   */
   readonly mayRecopy?: boolean
 }
 
@@ -56,11 +60,11 @@ export interface FollowSettings {
 export interface Following extends FollowSettings {
   /** Set while a copy is incomplete: the store has every key whose last change was at or before this revision. */
   readonly copyingAfter: number | undefined
-  /** The reason why the standby takes no more changes, until an operator repeats `follow`. */
+  /** Why the standby has stopped accepting changes, until an operator runs `follow` again. */
   readonly stopped?: string | undefined
 }
 
-/** The extent of the events that are kept for the archive. They are numbered from 1. See `EventLog`. */
+/** The range of events that are kept for the archive. They are numbered from 1. See `EventLog`. */
 export interface EventRange {
   /** The number of events so far, and their total size. */
   readonly count: number
@@ -72,16 +76,16 @@ export interface EventRange {
   readonly hasOlder: boolean
 }
 
-/** The replicated state about copies of the store, to an archive or from another cluster. */
+/** The replicated state for copying the store, either to an archive or from another cluster. */
 export interface Mirroring {
   readonly archive: ArchiveSettings | undefined
   readonly following: Following | undefined
-  /** Revisions up to this one may have no changes, because those of the source were outside the prefix. */
+  /** Revisions up to this one may have no changes, because the source's changes were outside the prefix. */
   readonly sparseUpTo: number
   readonly events: EventRange
 }
 
-/** The state of a cluster that has never used either. Its encoding is empty. */
+/** The state of a cluster that has never had an archive or been a standby. Its encoding is empty. */
 export const NO_MIRRORING: Mirroring = Object.freeze({
   archive: undefined,
   following: undefined,
@@ -92,11 +96,11 @@ export const NO_MIRRORING: Mirroring = Object.freeze({
 /** The data of a log entry of kind MIRRORING. Only nodes propose these. */
 export type MirroringChange =
   | { readonly type: 'setArchive'; readonly archive: ArchiveSettings | undefined }
-  /** Applies whole revisions, and skips those that the store has. */
+  /** Applies whole revisions, skipping those that the store already has. */
   | { readonly type: 'replay'; readonly records: readonly RevisionRecord[] }
-  /** Makes a new cluster a standby, or tells a standby where its source is now. */
+  /** Makes a new cluster a standby, or updates the address of a standby's source. */
   | ({ readonly type: 'follow' } & FollowSettings)
-  /** A part of the source's keys as of `revision`. Parts with `deleted` keys come after all `entries`. */
+  /** A batch of the source's keys as of `revision`. Batches with `deleted` keys come after all `entries`. */
   | {
       readonly type: 'copy'
       readonly revision: number
@@ -114,7 +118,7 @@ export type MirroringChange =
   /** The archive has all events up to this one. */
   | { readonly type: 'archived'; readonly sequence: number }
 
-/** The change of one type. */
+/** Selects a change by its type. */
 export type MirroringChangeOf<Type> = Extract<MirroringChange, { readonly type: Type }>
 
 const { First, EtcdRules, Identity } = Level
@@ -148,7 +152,6 @@ const eventRange = message<EventRange>({
   hasOlder: [5, bool],
 })
 
-/** The codec for the state. */
 export const mirroringState: MessageType<Mirroring> = message<Mirroring>({
   archive: [1, optional(archive)],
   following: [
@@ -229,7 +232,6 @@ const changes = leveledOneOf<MirroringChange>(
   { needed: 'an entry has a missing or unknown mirroring change' },
 )
 
-/** The codec for a change. */
 export const mirroringChange: MessageType<MirroringChange> = union(changes)
 
 /** Returns the feature level that a cluster needs for a change. */

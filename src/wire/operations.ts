@@ -1,6 +1,6 @@
-// What a client can write: each operation's type, next to the table of its fields. The log encoding, the unary request and the
-// feature level follow from the table, and the compiler checks it against the type. The types are not inferred from the tables,
-// because TypeScript 5.4 could not read the declarations of inferred byte arrays.
+// The write operations: each operation's type, next to the table of its fields. The log encoding, the unary request
+// and the feature level are derived from the table, which the compiler checks against the type. The types are not
+// inferred from the tables, because TypeScript 5.4 could not read the declarations of inferred byte arrays.
 import {
   bool,
   bytes,
@@ -36,11 +36,11 @@ export type Operation =
 
 // ---- keys ----
 
-/** A key and what it is set to. */
+/** A key and its new value. */
 export interface Put {
   readonly key: Uint8Array
   readonly value: Uint8Array
-  /** The id of the lease that the key gets. Default: none, even if it had one. */
+  /** The id of the lease to attach the key to. Default: none, even if it had one. */
   readonly lease?: bigint | undefined
 }
 
@@ -52,9 +52,9 @@ const PAIR: LeveledFields<Put> = {
 
 interface PutOperation extends Put {
   readonly type: 'put'
-  /** Respond with the entry that the write replaced. */
+  /** Return the entry that the write replaced. */
   readonly previous?: boolean | undefined
-  /** Unless it is 0, the key gets a new lease of its own with this TTL. */
+  /** If nonzero, the key gets its own new lease with this TTL. */
   readonly ttlMs?: number | undefined
 }
 
@@ -152,7 +152,7 @@ export const GRANT_LEASE: LeveledFields<GrantLeaseOperation> = {
   ttlMs: [2, uint, First],
 }
 
-/** Ends a lease, and deletes its keys. */
+/** Revokes a lease and deletes its keys. */
 interface RevokeLeaseOperation {
   readonly type: 'revokeLease'
   readonly lease: bigint
@@ -182,14 +182,16 @@ export const NO_STEPS: Transaction = Object.freeze({ conditions: [], then: [], o
 
 /** The property that a condition compares. A key that does not exist has 0 for each number, and no value. */
 export type ConditionSubject = 'value' | 'version' | 'createRevision' | 'modRevision' | 'lease'
-/** Of the comparisons of a value, only `missingOrNotEqual` holds for a key that does not exist. */
+/** Of the value comparisons, only `missingOrNotEqual` holds for a missing key. */
 export type Comparison = 'equal' | 'notEqual' | 'less' | 'greater' | 'missingOrNotEqual'
 
-/** A condition of a transaction. It has to hold for every key of the range or, if there is none, for a key that does not exist. */
+/**
+ * A condition of a transaction. It must hold for every key in the range or, if the range is empty, for a missing key.
+ */
 export interface Condition extends KeyRange {
   readonly subject: ConditionSubject
   readonly comparison: Comparison
-  /** Bytes for a value, a bigint for a lease, else a number. */
+  /** Bytes for a value, a bigint for a lease, otherwise a number. */
   readonly with: Uint8Array | number | bigint
 }
 
@@ -253,7 +255,7 @@ interface PutStep extends Put {
   /** With either of these, the key must exist. */
   readonly keepsValue?: boolean | undefined
   readonly keepsLease?: boolean | undefined
-  /** Unless it is 0, the key gets a new lease of its own with this TTL, and keeps nothing. */
+  /** If nonzero, the key gets its own new lease with this TTL, and keeps neither its value nor its lease. */
   readonly ttlMs?: number | undefined
 }
 
@@ -265,7 +267,10 @@ const putStep = leveled<Omit<PutStep, 'ttlMs'>>({
   keepsLease: [6, unlessZero(bool), First],
 })
 
-/** On the wire it is a step of its own, which older nodes refuse. They would ignore a new field, and keep the key forever. */
+/**
+ * A separate step type on the wire, so that older nodes refuse it. They would ignore a new field, and keep the key
+ * forever.
+ */
 interface PutWithTtlStep extends Omit<PutStep, 'type' | 'lease' | 'keepsValue' | 'keepsLease'> {
   readonly type: 'putWithTtl'
 }
@@ -292,7 +297,7 @@ const deleteStep = leveled<DeleteStep>({
 
 interface RangeStep extends RangeQuery {
   readonly type: 'range'
-  /** The revision to read at, from before the transaction. Default: the present. */
+  /** The revision to read at, from before the transaction. Default: the latest. */
   readonly revision?: number | undefined
 }
 
@@ -350,11 +355,11 @@ const TRANSACTION: LeveledFields<Transaction> = {
 
 export const transaction: MessageType<Transaction> = depthLimited(leveled<Transaction>(TRANSACTION))
 
-/** The deepest nesting of transactions. */
+/** The maximum nesting depth of transactions. */
 export const MOST_LEVELS = 8
 export const TOO_MANY_LEVELS = `transactions can be nested at most ${MOST_LEVELS} levels deep`
 
-/** The number of transactions that are being read, each nested in the one before. */
+/** The nesting depth of the transaction being decoded. */
 let depth = 0
 
 function depthLimited<T extends Transaction>(type: MessageType<T>): MessageType<T> {
@@ -378,19 +383,19 @@ interface TransactionOperation extends Transaction {
   readonly etcdRules?: boolean | undefined
 }
 
-/** The operation as it is encoded: the transaction is a message in it. */
+/** The encoded form of the operation, with the transaction as a nested message. */
 export interface EncodedTransaction extends Omit<TransactionOperation, 'type' | keyof Transaction> {
   readonly transaction: Transaction | undefined
 }
 
-/** TransactionRequest has the same numbers, and its header in field 3. */
+/** TransactionRequest has the same field numbers, with its header in field 3. */
 export const ENCODED_TRANSACTION: LeveledFields<EncodedTransaction> = {
   transaction: [1, optional(transaction, 'a transaction'), First],
   maxAnswerBytes: [2, uint, First],
   etcdRules: [4, unlessZero(bool), EtcdRules],
 }
 
-/** Converts the operation to the form in which it is encoded. */
+/** Converts the operation to its encoded form. */
 export function encodedTransaction(operation: TransactionOperation): EncodedTransaction {
   const { maxAnswerBytes, etcdRules } = operation
   return { transaction: operation, maxAnswerBytes, etcdRules }

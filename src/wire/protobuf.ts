@@ -2,7 +2,7 @@
 export class WireError extends Error {
   override readonly name = 'WireError'
 
-  /** Captures no stack: anybody can send bytes that make no sense, any number of times, and it would cost the most. */
+  /** Captures no stack trace: anyone can send malformed bytes repeatedly, and the trace would be the main cost. */
   constructor(message: string, options?: ErrorOptions) {
     const { stackTraceLimit } = Error
     Error.stackTraceLimit = 0
@@ -49,31 +49,32 @@ export const NO_BYTES: Buffer = Buffer.alloc(0)
 /** Strings up to this many bytes are faster to convert here than through Node. */
 const SHORT_TEXT = 24
 
-/** The smallest size of a buffer that has to grow. */
+/** The minimum size of a buffer after growing. */
 const SMALLEST = 256
 
 /**
- * The most items that one field of a received message may have, because tiny items need far more memory than their
- * bytes. Requests have a lower limit for keys and pairs (`MAX_REQUEST_ITEMS`), which does not apply to entries that are
- * already in the log.
+ * The maximum number of items in one field of a received message, because tiny items take far more memory than their
+ * encoding. Requests have a lower limit for keys and pairs (`MAX_REQUEST_ITEMS`), which does not apply to entries
+ * that are already in the log.
  */
 export const MAX_ITEMS = 100_000
 
-/** Throws a WireError if a message with `count` items may have no more. `what` names the items. */
+/** Throws a WireError if a message with `count` items is full. `what` names the items. */
 export function assertRoom(count: number, what: string): void {
   if (count >= MAX_ITEMS) throw new WireError(`a message has more than ${MAX_ITEMS} ${what}`)
 }
 
 /**
- * Throws a WireError if a part of a message is there already. In protobuf, the last one counts. But to read millions of them from
- * one message would take a node many seconds, and no encoder writes a second one.
+ * Throws a WireError if a field has already been read. In protobuf, the last occurrence wins, but reading millions of
+ * them from one message would block a node for many seconds, and no encoder writes duplicates.
  */
 export function assertOnce(before: unknown, what: string): void {
   if (before !== undefined && before !== null) throw new WireError(`a message has ${what} twice`)
 }
 
 /**
- * Writes protobuf into a buffer that grows. Also writes zero, empty and false values, unless the method says otherwise.
+ * Writes protobuf into a growing buffer. Zero, empty and false values are written too, unless a method says
+ * otherwise.
  */
 export class Writer {
   #buffer: Buffer
@@ -104,11 +105,11 @@ export class Writer {
     this.#buffer = grown
   }
 
-  /** Writes a varint of up to 53 bits. Throws a WireError if `value` is not a whole number from 0 to 2^53 − 1. */
+  /** Writes a varint of up to 53 bits. Throws a WireError if `value` is not an integer from 0 to 2^53 − 1. */
   varint(value: number): void {
     if (!Number.isSafeInteger(value) || value < 0)
       throw new WireError(`${value} cannot be encoded as a number`)
-    // The exact size, so that a buffer of the right size does not grow.
+    // Reserve the exact size, so that a correctly sized buffer does not grow.
     if (this.#position + 8 > this.#buffer.length) this.reserve(varintSize(value))
     const buffer = this.#buffer
     let position = this.#position
@@ -134,7 +135,8 @@ export class Writer {
     const tag = (field << 3) | wireType
     const buffer = this.#buffer
     let position = this.#position
-    // Nearly every field has a one-byte tag and a 31-bit number. It needs no further call, which is slow until V8 inlines it.
+    // Fast path: nearly every field has a one-byte tag and a 31-bit number. Avoids further calls, which are slow
+    // until V8 inlines them.
     if (tag < 0x80 && value === (value & 0x7fff_ffff) && position + 6 <= buffer.length) {
       buffer[position++] = tag
       let rest = value
@@ -235,7 +237,7 @@ export class Writer {
 
 /** Reads protobuf. Bytes are returned as views of the input, so copy them if they must outlive it. */
 export class Reader {
-  // Only declared, or V8 would call an initializer for each reader.
+  // `declare` keeps V8 from calling a field initializer for each reader.
   declare readonly buffer: Buffer
   declare position: number
   declare readonly end: number
@@ -318,7 +320,7 @@ export class Reader {
     return this.buffer.subarray(start, this.end)
   }
 
-  /** @param likely returned itself if the bytes spell it, which saves building and hashing a new string */
+  /** @param likely returned as is if the bytes match it, which avoids building and hashing a new string */
   string(likely = ''): string {
     const length = this.uint()
     const start = this.position
@@ -333,7 +335,7 @@ export class Reader {
     return text ?? buffer.toString('utf8', start, this.position)
   }
 
-  /** Returns a reader for the nested message that begins here. */
+  /** Returns a reader for the nested message that starts here. */
   nested(): Reader {
     const length = this.uint()
     const start = this.position

@@ -3,56 +3,56 @@ import { bool, bytes, type Fields, message, type MessageType, optional, uint } f
 import { NO_BYTES } from './protobuf.ts'
 import type { RightsTable } from './rights.ts'
 
-/** All keys from `from` on and before `to`, in the order of their bytes. Without `to`, to the end. */
+/** The keys in [from, to), in byte order. Without `to`, there is no upper bound. */
 export interface KeyRange {
   readonly from: Uint8Array
   readonly to: Uint8Array | undefined
 }
 
-/** The question of a read of a range. */
+/** The parameters of a range read. */
 export interface RangeQuery extends KeyRange {
-  /** The most entries; 0: as many as fit into an answer. */
+  /** The maximum number of entries; 0: as many as fit in a response. */
   readonly limit: number
-  /** Begins at the end of the range. */
+  /** Returns keys in descending order. */
   readonly reverse: boolean
-  /** Leaves the values out. */
+  /** Omits the values. */
   readonly keysOnly: boolean
-  /** Answers only with how many keys the range has, without entries. */
+  /** Returns only the number of keys in the range, without entries. */
   readonly countOnly: boolean
-  /** Also answers with how many keys the whole range has, whatever the limit is. */
+  /** Also returns the number of keys in the whole range, regardless of the limit. */
   readonly total: boolean
   /**
-   * Not empty: keys that have it after their first `foldAfter` bytes are folded. All that are the same up to its end become
-   * one entry with this common part as its key, version 0 and no value.
+   * If not empty, keys that contain it after their first `foldAfter` bytes are folded: keys with the same prefix, up
+   * to and including the delimiter, become one entry with that prefix as its key, version 0 and no value.
    */
   readonly delimiter: Uint8Array
   readonly foldAfter: number
-  /** Leaves out entries whose last change was before this revision, or after the other; 0: no bound. */
+  /** Omits entries last changed before `minModRevision` or after `maxModRevision`; 0: no bound. */
   readonly minModRevision: number
   readonly maxModRevision: number
   /** The same for the revision that created the key. */
   readonly minCreateRevision: number
   readonly maxCreateRevision: number
   /**
-   * The range is a single key. Answers with all of its changes that can still be read, the newest first, instead of the last
-   * one. A deletion has version 0 and no value.
+   * For a single-key range: returns all of its readable changes, newest first, instead of only the latest. A deletion
+   * has version 0 and no value.
    */
   readonly changes: boolean
 }
 
-/** The part of an answer that is not its entries. */
+/** The fields of a read response other than its entries. */
 export interface RangeRest {
   /** There are more entries after the last one. */
   readonly more: boolean
-  /** The number of keys in the whole range; 0 if it was not asked for. */
+  /** The number of keys in the whole range; 0 unless requested. */
   readonly count: number
-  /** One for each lease, if leases were asked for. */
+  /** One for each lease, if leases were requested. */
   readonly leases?: readonly LeaseStatus[] | undefined
-  /** All users and roles, if they were asked for. */
+  /** All users and roles, if requested. */
   readonly rights?: RightsTable | undefined
 }
 
-/** A query for all entries of a range, to be changed as needed. */
+/** A query for all entries of a range, to use as defaults. */
 export const WHOLE_RANGE: Omit<RangeQuery, 'from' | 'to'> = Object.freeze({
   limit: 0,
   reverse: false,
@@ -75,7 +75,7 @@ export function keyAfter(key: Uint8Array): Uint8Array {
   return next
 }
 
-/** True if a range has room for one key only. */
+/** True if a range can contain only one key. */
 export function isSingleKey({ from, to }: KeyRange): boolean {
   if (to?.length !== from.length + 1 || to[from.length] !== 0) return false
   for (let i = 0; i < from.length; i++) if (from[i] !== to[i]) return false

@@ -37,17 +37,19 @@ import { rangeQuery, type RangeQuery, type RangeRest } from './range.ts'
 import { type RightsTable, rightsTable } from './rights.ts'
 import type { KeyEntry } from './types.ts'
 
-/** The source of a read: confirmed by a majority, the state of any one node, or the leader's lease. */
+/** How a read is served: confirmed by a majority, from any one node's state, or under the leader's lease. */
 export type Consistency = 'linearizable' | 'stale' | 'lease'
 
-/** A read of several keys, of a range, or of leases. The first fields of ReadRequest and GetManyRequest of kv.proto are the same. */
+/**
+ * A read of several keys, a range, or leases. ReadRequest and GetManyRequest of kv.proto share their first fields.
+ */
 export interface ReadRequest {
   readonly keys: readonly Uint8Array[]
-  /** If it is given, there are no keys. */
+  /** Mutually exclusive with `keys`. */
   readonly range?: RangeQuery | undefined
-  /** If it is given, there are neither keys nor a range. */
+  /** Mutually exclusive with `keys` and `range`. */
   readonly leases?: LeaseQuery | undefined
-  /** If it is true, there is nothing else: it asks for all users and roles. */
+  /** Requests all users and roles. Mutually exclusive with `keys`, `range` and `leases`. */
   readonly rights?: boolean | undefined
   /** With `rights`: only the caller and their roles. */
   readonly own?: boolean | undefined
@@ -57,42 +59,42 @@ export interface ReadRequest {
 }
 
 /**
- * The most keys of a read and pairs of a putMany. A node processes them all at once and does nothing else meanwhile. A
- * leader that is busy for a whole election time-out is replaced.
+ * The maximum number of keys in a read, or pairs in a putMany. A node processes them in one go, blocking all other
+ * work, and a leader that is busy for a whole election timeout is replaced.
  */
 export const MAX_REQUEST_ITEMS = 10_000
 
-/** The message for a request with more items than that. `items` names them. */
+/** The error message for a request that exceeds that limit. `items` names the items. */
 export function tooManyItems(items: string): string {
   return `a request can have at most ${MAX_REQUEST_ITEMS} ${items}: split it`
 }
 
-/** Throws a WireError if a request with `count` items may have no more. */
+/** Throws a WireError if a request with `count` items is full. */
 export function assertFew(count: number, items: string): void {
   if (count >= MAX_REQUEST_ITEMS) throw new WireError(tooManyItems(items))
 }
 
-/** The message for an answer of more than `maxBytes` bytes. */
+/** The error message for a response larger than `maxBytes`. */
 export function answerTooLarge(maxBytes: number): string {
   return `the response would exceed ${maxBytes} bytes: request fewer keys at a time`
 }
 
-/** The message for a revision that does not exist yet. */
+/** The error message for a revision that does not exist yet. */
 export function futureRevision(asked: number, revision: number): string {
   return `revision ${asked} is in the future: the store is at revision ${revision}`
 }
 
-/** The size of a read of these keys in bytes, as limits count it. */
+/** The size of a read of these keys in bytes, as counted against the limits. */
 export function readRequestSize(keys: readonly Uint8Array[]): number {
   return keys.reduce((size, key) => size + bytesFieldSize(key.length), 16)
 }
 
-/** In the order of their numbers on the wire (enum Consistency of kv.proto). */
+/** In wire order (enum Consistency of kv.proto). */
 const consistency = oneWordOf<Consistency>(['linearizable', 'stale', 'lease'], (number) => {
   throw new WireError(`unknown consistency level ${number}`)
 })
 
-/** Refuses a field that only later versions know. */
+/** Refuses a field that is reserved for later versions. */
 const readContext: FieldType<undefined> = mapped(
   bytes,
   () => NO_BYTES,
@@ -102,7 +104,7 @@ const readContext: FieldType<undefined> = mapped(
   },
 )
 
-/** The fields of a read. Those of GetRequest, GetManyRequest and RangeRequest are among them. */
+/** The fields of a read: a superset of those of GetRequest, GetManyRequest and RangeRequest. */
 export const READ_REQUEST: Fields<ReadRequest & { readonly readContext?: undefined }> = Object.freeze({
   keys: [1, list(bytes, 'keys', assertFew)],
   consistency: [2, consistency],
@@ -124,7 +126,7 @@ function asIs<T>(value: T): T {
   return value
 }
 
-/** Returns a read that was decoded. Throws a WireError if it asks for several kinds of things. */
+/** Returns a decoded read unchanged. Throws a WireError if it requests more than one kind of data. */
 export function assertOneKind<Read extends ReadRequest>(read: Read): Read {
   const { keys, range, leases, rights } = read
   if (range === undefined && leases === undefined && rights === undefined) return read
@@ -134,24 +136,27 @@ export function assertOneKind<Read extends ReadRequest>(read: Read): Read {
   return read
 }
 
-/** The entries that a read found: that of each requested key, in the same order; undefined if a key does not exist. Or a range. */
+/**
+ * The entries that a read found: one per requested key, in order and undefined for a missing key, or the entries of a
+ * range.
+ */
 export type FoundEntries = readonly (KeyEntry | undefined)[] | EncodedEntries
 
-/** The answer to a read, to be encoded. */
+/** The response to a read, to be encoded. */
 export interface ReadAnswer {
   /** The revision of the store that was read. */
   readonly revision: number
   readonly entries: FoundEntries
-  /** Of a read of a range or of leases. Undefined if there are no more entries, no count and no leases. */
+  /** For a read of a range or of leases. Undefined if there are no more entries, no count and no leases. */
   readonly rest?: RangeRest | undefined
 }
 
-/** The answer to a read, decoded. */
+/** The decoded response to a read. */
 export interface ReadResult extends ReadAnswer {
   readonly entries: readonly (KeyEntry | undefined)[]
 }
 
-/** The size of the answer to a read in bytes, without tag and length. */
+/** The size of a read response in bytes, without tag and length. */
 export function readResultSize(revision: number, entries: FoundEntries, rest?: RangeRest): number {
   let size = optionalUintSize(revision)
   if (entries instanceof EncodedEntries) size += entries.size
@@ -162,12 +167,12 @@ export function readResultSize(revision: number, entries: FoundEntries, rest?: R
   return size + (rest.more ? 2 : 0) + optionalUintSize(rest.count)
 }
 
-/** Upper bound for the bytes around an answer in its message: tags, lengths and the request's id. */
+/** An upper bound on the framing around a response: tags, lengths and the request id. */
 export const ANSWER_OVERHEAD_BYTES = 32
 
 /**
- * Adds up the size of an answer key by key, so that a read can stop as soon as the answer gets too large. An answer for
- * a single key always fits, because no smaller request could fetch it.
+ * Adds up the size of a response key by key, so that a read can stop as soon as it gets too large. The response for a
+ * single key always fits, because no smaller request could fetch it.
  */
 export class AnswerSize {
   readonly #maxBytes: number
@@ -175,15 +180,18 @@ export class AnswerSize {
   #keys = 0
 
   /**
-   * @param revision the revision of the store that is read
-   * @param maxBytes the largest answer in bytes, including what surrounds it in its message
+   * @param revision the store revision being read
+   * @param maxBytes the maximum response size in bytes, including its framing
    */
   constructor(revision: number, maxBytes: number) {
     this.#bytes = optionalUintSize(revision) + ANSWER_OVERHEAD_BYTES
     this.#maxBytes = maxBytes
   }
 
-  /** Adds the entry of the next key; undefined if it does not exist. Returns false if that makes the answer too large. */
+  /**
+   * Adds the next key's entry, which is undefined for a missing key. Returns false if that makes the response too
+   * large.
+   */
   fits(entry: KeyEntry | undefined): boolean {
     this.#keys++
     this.#bytes += bytesFieldSize(foundSize(entry))
@@ -192,8 +200,8 @@ export class AnswerSize {
 }
 
 /**
- * Writes the fields of an answer to a read (ReadResult or GetManyResponse), without tag and length. By hand, because most of it is
- * encoded already.
+ * Writes the fields of a read response (ReadResult or GetManyResponse), without tag and length. Handwritten, because
+ * most of it is already encoded.
  */
 export function writeReadResult(
   writer: Writer,
@@ -227,7 +235,8 @@ function readReadResult(reader: Reader): ReadResult {
     if (tag === 0x08) revision = reader.uint()
     else if (tag === 0x12) {
       const entry = readFound(reader.nested())
-      // A page of short keys has more entries than that, but each takes some room in the message.
+      // Only empty entries count toward the limit. A page of short keys can have more entries, but each takes up
+      // space in the message.
       if (entry === undefined || entry.key.length === 0) assertRoom(missing++, 'entries')
       entries.push(entry)
     } else if (tag === 0x20) more = reader.bool()
@@ -243,12 +252,12 @@ function readReadResult(reader: Reader): ReadResult {
   return more || count > 0 ? { revision, entries, rest: { more, count } } : { revision, entries }
 }
 
-/** Reads the answer of another node to a read of a range, and leaves its entries encoded. Throws a WireError. */
+/** Parses another node's response to a range read, leaving its entries encoded. Throws a WireError. */
 export function encodedRead(bytes: Uint8Array): ReadAnswer {
   const reader = new Reader(bytes)
   let [revision, count, length] = [0, 0, 0]
   let more = false
-  // Entries that stand together are one piece.
+  // Adjacent entries form one chunk.
   const pieces: Buffer[] = []
   let [from, to] = [0, 0]
   for (let start = 0, tag = reader.tag(); tag !== 0; start = reader.position, tag = reader.tag()) {
@@ -268,7 +277,7 @@ export function encodedRead(bytes: Uint8Array): ReadAnswer {
   return { revision, entries: EncodedEntries.of(pieces, length), rest: { more, count } }
 }
 
-/** The answer to a read. Given a ReadAnswer, it also encodes that, with entries that are encoded already. */
+/** The codec for a read response. It can also encode a ReadResponse whose entries are already encoded. */
 export const readResult: MessageType<ReadResult> = messageOf<ReadResult>({
   sizeOf: ({ revision, entries, rest }) => readResultSize(revision, entries, rest),
   writeTo: (writer, { revision, entries, rest }) => writeReadResult(writer, revision, entries, rest),
@@ -304,13 +313,16 @@ export function keyEntrySize(entry: KeyEntry): number {
   return keyEntry.sizeOf(entry)
 }
 
-/** Memory is taken in chunks, each four times the one before, within these bounds. A larger entry has one of its own. */
+/**
+ * Memory is allocated in chunks, each four times the size of the last, within these bounds. A larger entry gets its
+ * own chunk.
+ */
 const LEAST_CHUNK = 1024
 const MOST_CHUNK = 64 * 1024
 
 /**
- * Entries of an answer, encoded as they are found: repeated FoundEntry, as field 2. A range can have thousands of them, and an
- * object for each would cost more than all the rest.
+ * The entries of a response, encoded as they are found: repeated FoundEntry, as field 2. A range can have thousands,
+ * and an object for each would cost more than everything else combined.
  */
 export class EncodedEntries implements Iterable<KeyEntry> {
   readonly #maxBytes: number
@@ -320,12 +332,12 @@ export class EncodedEntries implements Iterable<KeyEntry> {
   #size = 0
   #length = 0
 
-  /** @param maxBytes the most that they may take. A single entry always fits. */
+  /** @param maxBytes the maximum total size. A single entry always fits. */
   constructor(maxBytes: number) {
     this.#maxBytes = maxBytes
   }
 
-  /** @param pieces whole entries, as another node has encoded them */
+  /** @param chunks whole entries, as encoded by another node */
   static of(pieces: readonly Buffer[], length: number): EncodedEntries {
     const entries = new EncodedEntries(0)
     entries.#full.push(...pieces)
@@ -344,14 +356,14 @@ export class EncodedEntries implements Iterable<KeyEntry> {
     return this.#size
   }
 
-  /** Their bytes, in pieces. */
+  /** Their bytes, in chunks. */
   get pieces(): readonly Uint8Array[] {
     return [...this.#full, this.#chunk.subarray(0, this.#end)]
   }
 
   /**
-   * Adds an entry, unless it does not fit any more: then returns false. The key may be a part of `key`, so that nobody has to
-   * make a view of it first.
+   * Adds an entry, or returns false if it does not fit. `from` and `to` select a part of `key`, so that callers need
+   * not create a view.
    */
   add(
     value: Uint8Array,
@@ -395,7 +407,7 @@ export class EncodedEntries implements Iterable<KeyEntry> {
     return true
   }
 
-  /** The same for an entry that is there as an object. */
+  /** Like `add`, for an entry object. */
   addEntry({ key, value, createRevision, modRevision, version, lease }: KeyEntry, keyOnly: boolean): boolean {
     return this.add(keyOnly ? NO_BYTES : value, createRevision, modRevision, version, lease, key)
   }
@@ -423,7 +435,7 @@ export class EncodedEntries implements Iterable<KeyEntry> {
   }
 }
 
-/** Writes a tag and a number. Returns where they end. */
+/** Writes a tag and a number. Returns the end offset. */
 function putNumber(to: Buffer, at: number, tag: number, value: number): number {
   to[at++] = tag
   let rest = value
@@ -433,7 +445,7 @@ function putNumber(to: Buffer, at: number, tag: number, value: number): number {
   return at
 }
 
-/** Writes the lease of an entry. Returns where it ends. */
+/** Writes the lease of an entry. Returns the end offset. */
 function putLease(to: Buffer, at: number, lease: bigint): number {
   const writer = new Writer(to.subarray(at))
   writeLease(writer, 6, lease)

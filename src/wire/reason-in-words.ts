@@ -1,11 +1,13 @@
 import type { ErrorCode, ErrorReason } from '../errors.ts'
 
 /**
- * The reasons behind the messages of 6a6adbf, the first release, which sends none. This is the only place where the words of
- * a message decide anything but advice, and only for that release: a newer node always sends the reason where one of these could fit.
+ * Maps the messages of 6a6adbf, the first release, to reasons, which it does not send. This is the only place where
+ * the text of a message affects anything but advice, and only for that release: newer nodes always send a reason
+ * where one of these could match.
  *
- * During a rolling upgrade, followers of 6a6adbf look for the same words in what a newer leader says, to answer clients of etcd. So
- * these words stay in the messages for as long as one can upgrade from there. All others may change.
+ * During a rolling upgrade, followers running 6a6adbf match the same phrases in a newer leader's messages to respond
+ * to etcd clients. These phrases must therefore stay in the messages as long as upgrading from that release is
+ * supported. All other wording may change.
  */
 const WORDS: Readonly<
   Partial<Record<ErrorCode, readonly (readonly [pattern: RegExp, reason: ErrorReason])[]>>
@@ -33,7 +35,7 @@ const WORDS: Readonly<
   ],
 })
 
-/** The reason for an error that was sent without one. Undefined if the code says it all. */
+/** Infers the reason for an error that was sent without one. Undefined if the code is sufficient. */
 export function reasonInWords(code: ErrorCode, message: string): ErrorReason | undefined {
   return WORDS[code]?.find(([words]) => words.test(message))?.[1]
 }

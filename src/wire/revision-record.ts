@@ -1,10 +1,10 @@
 import { bool, bytes, list, message, type MessageType, optional, string, uint, unlessZero } from './codec.ts'
 import { leaseId } from './leases.ts'
 
-/** The change of one key. */
+/** A change to one key. */
 export interface RecordedChange {
   readonly key: Uint8Array
-  /** Undefined if the key was deleted. Then the numbers are 0. */
+  /** Undefined if the key was deleted, in which case the numbers are 0. */
   readonly value: Uint8Array | undefined
   readonly createRevision: number
   readonly version: number
@@ -16,29 +16,30 @@ export interface RecordedChange {
 export interface RecordedLease {
   readonly id: bigint
   readonly ttlMs: number
-  /** True if it goes with its last key. */
+  /** True if the lease ends when its last key is removed. */
   readonly isOwn: boolean
 }
 
 /**
- * The effects of one revision, or a part of them, as an archive stores them and a standby cluster replays them. Leases and
- * rights can change without a new revision: a record without changes carries these, under the revision that the store was at.
+ * All or part of the effects of one revision, as stored by an archive and replayed by a standby. Leases and
+ * permissions can change without a new revision: a record with no changes carries these, under the store's revision
+ * at the time.
  */
 export interface RevisionRecord {
   readonly revision: number
-  /** The time of day, in milliseconds since 1970; undefined if it is not known. */
+  /** The wall-clock time in Unix milliseconds; undefined if unknown. */
   readonly timeMs: number | undefined
-  /** Undefined if nobody was asked, or it is not known. */
+  /** Undefined if the caller was not authenticated, or is unknown. */
   readonly user: string | undefined
-  /** In the order of the history. */
+  /** In history order. */
   readonly changes: readonly RecordedChange[]
-  /** The number of the revision's changes that earlier parts had. */
+  /** The number of this revision's changes in earlier parts. */
   readonly offset: number
   /** True if another part of this revision follows. */
   readonly more: boolean
   /** The leases that the changes use, or those that were granted. Records of older releases may lack some. */
   readonly leases: readonly RecordedLease[]
-  /** The leases that have ended. The deletions of their keys are changes like any other. */
+  /** The leases that have ended. Their keys' deletions are ordinary changes. */
   readonly endedLeases: readonly bigint[]
   /** All users and roles (`rightsTable`, encoded) if they have changed. */
   readonly rights: Uint8Array | undefined
@@ -48,20 +49,20 @@ export interface RevisionRecord {
   readonly promotedTo?: number | undefined
 }
 
-/** A change of leases or users. The history of keys does not show these, except for leases that end with their key. */
+/** A change to leases or users. Key history does not include these, except for leases that end with their key. */
 export type StoreEvent = Pick<RevisionRecord, 'endedLeases' | 'leases' | 'revision' | 'rights'>
 
-/** True if a record has changes of keys, or is a part of a revision that has. */
+/** True if a record has key changes, or is part of a revision that does. */
 export function hasChanges({ changes, offset, more }: RevisionRecord): boolean {
   return changes.length > 0 || offset > 0 || more
 }
 
-/** True if a record says anything about leases or users. */
+/** True if a record includes leases or users. */
 export function hasEvent({ leases, endedLeases, rights }: Omit<StoreEvent, 'revision'>): boolean {
   return leases.length > 0 || endedLeases.length > 0 || rights !== undefined
 }
 
-/** A record of nothing, to spread into others. */
+/** An empty record, to spread into others. */
 export const EMPTY_RECORD: RevisionRecord = Object.freeze({
   revision: 0,
   timeMs: undefined,
@@ -84,14 +85,13 @@ const change = message<RecordedChange>({
   lease: [5, leaseId],
 })
 
-/** The codec for a lease. */
 export const recordedLease: MessageType<RecordedLease> = message<RecordedLease>({
   id: [1, leaseId],
   ttlMs: [2, uint],
   isOwn: [3, bool],
 })
 
-/** Only nodes make records, so the limit on the items of a request does not apply. */
+/** Only nodes create records, so the limit on items per request does not apply. */
 export function anyNumber(): void {}
 
 /** The codec for a record. Keys and values are decoded as views. */

@@ -5,10 +5,10 @@ import { leveled, type LeveledFields } from './leveled.ts'
 
 const { First } = Level
 
-/** A right of a role on the keys from `from` on and before `to`. */
+/** A role's permission on the keys in [from, to). */
 export interface Permission {
   readonly from: Uint8Array
-  /** Empty: to the end of all keys. */
+  /** Empty: no upper bound. */
   readonly to: Uint8Array
   readonly read: boolean
   readonly write: boolean
@@ -21,24 +21,24 @@ export interface Role {
 
 export interface User {
   readonly name: string
-  /** See `hashPassword`. Empty: the user has none, and shows a certificate instead. */
+  /** See `hashPassword`. Empty if the user has no password and logs in with a certificate instead. */
   readonly password: Uint8Array
   readonly roles: readonly string[]
 }
 
-/** All users and roles of a cluster (message Rights of kv.proto). */
+/** All users and roles of a cluster (message RightsTable of kv.proto). */
 export interface RightsTable {
-  /** Nobody is asked who they are until this is true. */
+  /** Whether access control is on. If not, callers are not authenticated. */
   readonly enabled: boolean
   readonly users: readonly User[]
   readonly roles: readonly Role[]
-  /** The number of changes that have made it. */
+  /** The number of changes so far. */
   readonly changes: number
 }
 
-/** A change of users and roles (message RightsChange of kv.proto). */
+/** A change to users and roles (message RightsChange of kv.proto). */
 export interface RightsChange {
-  /** The kind of the change, such as `addUser`: see RightsChange in kv.proto. */
+  /** The kind of change, such as `addUser`: see RightsChange in kv.proto. */
   readonly action: string
   readonly user: string
   readonly role: string
@@ -54,7 +54,7 @@ const permission = leveled<Permission>({
   write: [4, bool, First],
 })
 
-/** The name of a role of a user: a message, so that it can get more fields. */
+/** The name of one of a user's roles. A message, so that fields can be added later. */
 const roleName: MessageType<string> = converted(
   message<{ readonly name: string }>({ name: [1, string] }),
   (name) => ({ name }),
@@ -85,7 +85,7 @@ export const RIGHTS_CHANGE: LeveledFields<RightsChange> = {
 /** The codec for a change. */
 export const rightsChange: MessageType<RightsChange> = leveled<RightsChange>(RIGHTS_CHANGE)
 
-/** The parameters of scrypt (RFC 7914): 16 MiB and about 50 ms for each password. They are stored with it. */
+/** The scrypt parameters (RFC 7914): 16 MiB and about 50 ms per password. They are stored with the hash. */
 const COST = 14
 const BLOCK_SIZE = 8
 const SALT_BYTES = 16
@@ -104,14 +104,14 @@ export async function hashPassword(password: string, seed?: Uint8Array): Promise
 }
 
 /**
- * True if bytes can be a hashed password. Others must not be stored: users send the hashes of their own passwords, and to check
- * one with a high cost would take all memory.
+ * True if the bytes are a well-formed password hash. Nothing else may be stored: users send the hashes of their own
+ * passwords, and verifying one with a high cost would exhaust memory.
  */
 export function isHashed(bytes: Uint8Array): boolean {
   return bytes.length === 2 + SALT_BYTES + HASH_BYTES && bytes[0] === COST && bytes[1] === BLOCK_SIZE
 }
 
-/** Resolves to whether this is the password that was hashed. */
+/** Resolves to true if the password matches the hash. */
 export async function isPassword(password: string, hashed: Uint8Array): Promise<boolean> {
   if (!isHashed(hashed)) return false
   const salt = hashed.subarray(2, 2 + SALT_BYTES)

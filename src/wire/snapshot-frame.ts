@@ -11,13 +11,13 @@ export interface SnapshotOffer {
   readonly meta: Uint8Array
 }
 
-/** The follower's answer to an offer or a chunk (message SnapshotProgress). */
+/** The follower's response to an offer or a chunk (message SnapshotProgress). */
 export interface SnapshotProgress {
-  /** The number of chunks taken so far. */
+  /** The number of chunks accepted so far. */
   readonly chunks: number
-  /** True if the snapshot is in use or was not needed. */
+  /** True if the snapshot is installed or was not needed. */
   readonly done: boolean
-  /** The reason why the snapshot cannot be taken. Empty if it can. */
+  /** Why the snapshot cannot be accepted. Empty if it can. */
   readonly failure: string
 }
 
@@ -48,7 +48,7 @@ export function encodeSnapshotFrame(frame: SnapshotFrame): Uint8Array {
   return snapshotFrame.encode(frame)
 }
 
-/** Decodes a frame of a snapshot stream. A chunk is a view of `bytes`. Throws a WireError if the frame is invalid. */
+/** Decodes a frame of a snapshot stream. A chunk is a view of `frame`. Throws a WireError if the frame is invalid. */
 export function decodeSnapshotFrame(frame: Uint8Array): SnapshotFrame {
   return snapshotFrame.decode(frame)
 }

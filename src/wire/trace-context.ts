@@ -1,12 +1,12 @@
 import { converted, message, type MessageType, string } from './codec.ts'
 
-/** The span that a request belongs to, as the two headers of W3C Trace Context. */
+/** The span that a request belongs to, as the two W3C Trace Context headers. */
 export interface TraceContext {
   readonly traceparent: string
   readonly tracestate?: string | undefined
 }
 
-/** Version, trace id, span id and flags. An id of zeros means that nothing is traced. */
+/** Version, trace id, span id and flags. An all-zero id means that nothing is traced. */
 const TRACEPARENT = /^00-(?!0{32})[\da-f]{32}-(?!0{16})[\da-f]{16}-[\da-f]{2}$/
 const TRACESTATE = /^[ -~]{1,512}$/
 

@@ -18,7 +18,7 @@ import type { Encodable, KeyEntry, Step, Transaction } from './types.ts'
 
 export { MOST_LEVELS, TOO_MANY_LEVELS, transaction } from './operations.ts'
 
-/** The results of the steps that were done, in their order. */
+/** The result of an executed step. */
 export type StepResult<Range = ReadResult> =
   | { readonly type: 'put'; readonly previous: KeyEntry | undefined }
   | { readonly type: 'delete'; readonly deleted: number; readonly previous: readonly KeyEntry[] }
@@ -70,7 +70,10 @@ const stepResults = message<{ readonly results: readonly StepResult[] }>({
   results: [1, list(stepResult, 'results')],
 })
 
-/** The results of a transaction's steps. Most nodes need no bytes of them: only sessions keep these, and answers of Balsa's own API. */
+/**
+ * The results of a transaction's steps, encoded lazily. Only sessions and native API responses need the bytes, so
+ * most nodes never do.
+ */
 export class StepResults implements Encodable {
   readonly steps: readonly StepAnswer[]
   #bytes: Uint8Array | undefined
@@ -85,15 +88,15 @@ export class StepResults implements Encodable {
 }
 
 /**
- * Returns the results of a transaction's steps. They are decoded if they come from another process or a session; then keys and values
- * are views. Throws a WireError.
+ * Returns the results of a transaction's steps. Results from another process or a session are decoded, with keys and
+ * values as views. Throws a WireError.
  */
 export function stepResultsOf(results: Encodable | undefined): readonly StepAnswer[] {
   if (results instanceof StepResults) return results.steps
   return results === undefined ? [] : stepResults.decode(results.bytes).results
 }
 
-/** The field with such results. */
+/** The field type for step results. */
 export const encodable: FieldType<Encodable> = mapped(
   bytes,
   ({ bytes }) => bytes,
@@ -102,15 +105,16 @@ export const encodable: FieldType<Encodable> = mapped(
 
 // ---- rules ----
 
-/** The writes of a part of a transaction. Keys are latin1 strings, which sort like the bytes. */
+/** The writes in one part of a transaction. Keys are latin1 strings, which sort like their bytes. */
 interface Writes {
   readonly puts: readonly string[]
   readonly deletes: readonly KeyRange[]
 }
 
 /**
- * What is wrong with a transaction, whatever the store holds: one revision cannot change a key twice. So no two steps that
- * may both be done put the same key, and none deletes a key that another puts. Undefined if nothing is.
+ * Validates a transaction independently of the store's contents. One revision cannot change a key twice, so two steps
+ * that can both run must not put the same key, and neither may delete a key that the other puts. Returns undefined if
+ * it is valid.
  */
 export function transactionProblem(transaction: Transaction): ErrorDetail | undefined {
   if (isPlain(transaction.then) && isPlain(transaction.otherwise)) return undefined
@@ -123,7 +127,7 @@ export function transactionProblem(transaction: Transaction): ErrorDetail | unde
   }
 }
 
-/** True for a branch in which nothing can be wrong, as in most: it has one simple step at most. */
+/** True for a branch with at most one simple step. This is the common case, and is always valid. */
 function isPlain(steps: readonly Step[]): boolean {
   const step = steps[0]
   if (step === undefined) return true
@@ -136,7 +140,7 @@ function changedTwice(key: string): Fault {
   return new Fault(`the key ${JSON.stringify(key)} is changed twice: a transaction can change each key only once`)
 }
 
-/** Of a transaction either `then` or `otherwise` is done, so only within each of them a key may be there once. */
+/** Only one of `then` and `otherwise` runs, so a key needs to be unique only within each branch. */
 function writesOf({ then, otherwise }: Transaction): Writes {
   const [one, other] = [together(then), together(otherwise)]
   return { puts: [...one.puts, ...other.puts], deletes: [...one.deletes, ...other.deletes] }
@@ -166,9 +170,12 @@ function together(steps: readonly Step[]): Writes {
   return { puts: [...putBy.keys()], deletes: deletes.map(([range]) => range) }
 }
 
-/** Throws a Fault if a step deletes what another puts. Within one step, that is for its own parts to say. */
+/**
+ * Throws an InvalidTransactionError if a step deletes a key that another step puts. Conflicts within a nested step
+ * are checked separately.
+ */
 function assertApart(puts: readonly [string, Step][], deletes: readonly [KeyRange, Step][]): void {
-  /** For each put, the place of the next one that is another step's. */
+  /** For each put, the index of the next put from a different step. */
   const nextOther = puts.map(() => puts.length)
   for (let at = puts.length - 1; at >= 0; at--)
     nextOther[at] = puts[at + 1]?.[1] === puts[at]![1] ? nextOther[at + 1]! : at + 1
@@ -184,7 +191,7 @@ function byKey([a]: [string, Step], [b]: [string, Step]): number {
   return a < b ? -1 : 1
 }
 
-/** The place of the first name that is not before `from`, in a sorted list. */
+/** The index of the first name at or after `from` in a sorted list. */
 export function firstFrom(
   sorted: readonly (readonly [name: string, ...rest: unknown[]])[],
   from: string,

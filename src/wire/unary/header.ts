@@ -22,7 +22,10 @@ export const header: MessageType<Header> = message<Header>({
   firstUnacked: [3, uint],
 })
 
-/** A command. Copied field by field, because spreading an object would cost more than decoding the rest of the request. */
+/**
+ * Builds a command. Copies field by field, because spreading an object would cost more than decoding the rest of the
+ * request.
+ */
 export function commandOf<O extends Operation>(
   header: Header,
   operation: O,
@@ -34,9 +37,9 @@ export function commandOf<O extends Operation>(
 type OperationOf<Type extends Operation['type']> = Extract<Operation, { readonly type: Type }>
 
 /**
- * Makes the unary request of an operation. In memory it is the command for the log.
+ * Creates the codec for an operation's unary request, which decodes to the command for the log.
  *
- * @param headerNumber the header's field number. The operation's fields from that number on move up by one.
+ * @param headerNumber the header's field number. The operation's fields from that number on are shifted up by one.
  */
 export function commandRequest<Type extends Operation['type']>(
   fields: LeveledFields<OperationOf<Type>>,

@@ -17,10 +17,10 @@ export const revokeLeaseResponse: Codec<Pick<CommandResult, 'revision' | 'succee
   succeeded: [2, bool],
 })
 
-/** KeepLeaseAliveRequest and LeaseTimeToLiveRequest have the first fields of LeaseQuery. */
+/** KeepLeaseAliveRequest and LeaseTimeToLiveRequest share their first fields with LeaseQuery. */
 export const leasesRequest: Codec<LeaseQuery> = leaseQuery
 
-/** The answer to both. */
+/** The response to both requests. */
 export const leasesResponse: Codec<LeasePage> = message({
   leases: [1, list(leaseStatus, 'leases')],
   more: [2, unlessZero(bool)],

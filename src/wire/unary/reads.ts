@@ -12,7 +12,7 @@ import {
 } from '../reads.ts'
 import type { KeyEntry } from '../types.ts'
 
-/** The answer to a read of one key. */
+/** The response to a read of one key. */
 export interface GetResponse {
   readonly revision: number
   readonly entry: KeyEntry | undefined

@@ -18,7 +18,10 @@ import { encodable } from '../transaction.ts'
 import type { CommandResult } from '../types.ts'
 import { commandOf, type CommandOf, commandRequest, header, type Header } from './header.ts'
 
-/** The largest answer to a transaction that sets no limit: what clients of gRPC take by default, with some room. */
+/**
+ * The maximum response size of a transaction that sets no limit: what gRPC clients accept by default, minus some
+ * headroom.
+ */
 export const DEFAULT_ANSWER_BYTES = 4 * 1024 * 1024 - 64 * 1024
 
 export const putRequest = commandRequest<'put'>(PUT, 3)
@@ -26,7 +29,7 @@ export const deleteRequest = commandRequest<'delete'>(DELETE, 2)
 export const compareAndSwapRequest = commandRequest<'cas'>(CAS, 6)
 export const compactRequest = commandRequest<'compact'>(COMPACT, 2)
 
-/** A request may have fewer pairs than an entry that is already in the log. */
+/** A request has a lower limit on pairs than an entry that is already in the log. */
 export const putManyRequest = commandRequest<'putMany'>(
   { ...PUT_MANY, puts: [1, list(pair, 'pairs', assertFew), Level.First] },
   2,
@@ -45,7 +48,7 @@ export const transactionRequest: Codec<CommandOf<'transaction'>> = converted(
     ),
 )
 
-/** The responses show what they need of a CommandResult. */
+/** Each response carries only the fields of a CommandResult that it needs. */
 type ResponseWith<Field extends keyof CommandResult> = Codec<Pick<CommandResult, Field>>
 
 export const putResponse: ResponseWith<'revision' | 'current'> = message({
