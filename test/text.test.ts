@@ -10,7 +10,7 @@ function utf16(text: string, order: 'le' | 'be'): Buffer {
   return order === 'le' ? bytes : bytes.swap16()
 }
 
-/** The text of bytes that arrive so many at a time. */
+/** Decodes bytes that arrive in chunks of `size`. */
 function inPieces(bytes: Uint8Array, size: number): string {
   const reader = new TextReader()
   let text = ''
@@ -83,7 +83,7 @@ describe('JSON', () => {
 describe('JSON objects', () => {
   const objects = [{ a: 1 }, { b: '}{][",\\', c: [{ d: {} }, []] }, {}, { e: '\u2028' }]
 
-  /** The objects in a text that comes in pieces, each with its line. */
+  /** Returns the objects in text that arrives in chunks, each with its line number. */
   function found(text: string, size = text.length): [unknown, number][] {
     const splitter = new JsonSplitter()
     const parts = []
@@ -155,7 +155,7 @@ describe('JSON objects', () => {
     assert.deepEqual(found('[]'), [])
   })
 
-  // If each piece were read from the beginning of the line again, this would take minutes.
+  // If the line were rescanned from its start for each chunk, this would take minutes.
   it("are found in one long line that arrives in many chunks", () => {
     const many = Array.from({ length: 10_000 }, (_, index) => ({ key: `${index}`, value: 'x'.repeat(1000) }))
     assert.equal(found(JSON.stringify(many), 1000).length, many.length)

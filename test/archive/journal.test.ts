@@ -9,7 +9,7 @@ import { EntryKind, type LogEntry } from '../../src/raft/types.ts'
 import { encodeTimeStamp } from '../../src/wire/command.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
-/** The journal of a follower, over a store that only counts. */
+/** A follower's journal, backed by a store that only counts. */
 function journalWith(parts: Partial<JournalParts> = {}) {
   const state = { revision: 0, applied: { index: 0 }, events: {}, rights: { table: { users: [] } } }
   const machine = state as unknown as StateMachine

@@ -22,7 +22,7 @@ const KEYS = {
   AWS_SESSION_TOKEN: 'hush-token',
 }
 
-/** Expects an error that gives no secret away. */
+/** Expects an error that leaks no secrets. */
 function refused(attempt: Promise<unknown>, code: string, message: RegExp): Promise<void> {
   return assert.rejects(attempt, (error: NodeJS.ErrnoException) => {
     assert.match(error.message, message)
@@ -37,7 +37,7 @@ describe("a directory as an object store", () => {
 
   it("does not exhaust the thread pool while it hangs, however often it is opened", async () => {
     const folder = temporaryFolder()
-    // Opening a pipe without a writer holds a thread, like a share that hangs.
+    // Opening a pipe without a writer blocks a thread, like a hung network share.
     execFileSync('mkfifo', [join(folder, 'pipe')])
     const stuck = (await openStore(folder)).get('pipe')[Symbol.asyncIterator]()
     const first = stuck.next()

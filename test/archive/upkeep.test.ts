@@ -15,7 +15,7 @@ import { EMPTY_RECORD, type RevisionRecord } from '../../src/wire/revision-recor
 
 const HOUR_MS = 3_600_000
 
-/** The cluster of these tests makes a revision every ten seconds. */
+/** The cluster in these tests creates a revision every ten seconds. */
 const timeOf = (revision: number): number => revision * 10_000
 
 /** Makes an archive in memory that awaits `step` before each access. */
@@ -233,7 +233,7 @@ describe("archive objects", () => {
   })
 })
 
-/** A writer that halts before each access to the store. One that is never advanced again has crashed. */
+/** A writer that pauses before each store access. Never advancing it again simulates a crash. */
 class SteppedWriter {
   readonly #archive: Archive
   #resume: (() => void) | undefined
@@ -251,7 +251,7 @@ class SteppedWriter {
     )
   }
 
-  /** Goes on with its job, or begins this one. */
+  /** Continues the current job, or starts the given one. */
   async advance(job: (archive: Archive) => Promise<unknown>, steps: number): Promise<void> {
     do {
       const halted = new Promise<void>((resolve) => (this.#halted = resolve))

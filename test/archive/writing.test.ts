@@ -39,7 +39,7 @@ async function balsa(endpoint: string, ...args: string[]): Promise<string> {
   return `${code} ${world.stdout.text}${world.stderr.text}`.replace(/\s+/g, ' ')
 }
 
-/** A target behind a link, so that it can go away in one step. */
+/** A target behind a symlink, so that it can be made unavailable atomically. */
 class Target {
   readonly #root = temporaryFolder()
   readonly path = join(this.#root, 'link')
@@ -270,7 +270,7 @@ describe("archiving in a cluster", () => {
     }
     const leader = async () =>
       Number((await until('a leader', async () => (await client.status()).leader ?? undefined)).slice(1)) - 1
-    // On a busy machine, an election may come in between.
+    // On a busy machine, an election may interrupt this.
     await until('the start', async () =>
       ask(addresses[((await leader()) + 1) % 3]!, setArchiveMethod, request, 30_000).catch(() => false),
     )

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { grpcFrame, merge, parseLog, parseSummary } from '../../bench/etcd/h2load.ts'
 
-/** What h2load 1.52 printed, with another line in the place of its result where a test needs one. */
+/** Output of h2load 1.52, with the result lines replaced as each test needs. */
 function printed(requests: string, codes: string): string {
   return [
     'Stopped all clients for thread #0',

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { chooserOf, uniform, zipfian } from '../../bench/keys.ts'
 
-/** The middles of `steps` equal parts of 0 to 1, in order: an even source of chance. */
+/** A perfectly uniform random source: the midpoints of `steps` equal intervals between 0 and 1, in order. */
 function even(steps: number): () => number {
   let step = 0
   return () => (step++ + 0.5) / steps

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { Timeline } from '../../bench/availability.ts'
 import { count, resultOf, type Timed } from '../../bench/load.ts'
 
-/** A clock that is a millisecond later whenever it is asked. */
+/** A clock that advances by one millisecond on every read. */
 function ticking(): () => number {
   let time = 1000
   return () => time++
@@ -15,7 +15,7 @@ describe('a closed loop', () => {
     const run = () => (turn++ % 2 === 0 ? Promise.resolve() : Promise.reject(new Error('no')))
     const options = { op: 'put', inFlight: 1, warmUpMs: 0, measureMs: 20, run, now: ticking() }
     const counted = await count(options)
-    // An answer takes two looks at the clock and an error one.
+    // A response reads the clock twice, an error once.
     assert.deepEqual([counted.acknowledged, counted.errors, counted.firstError], [7, 6, 'Error: no'])
     assert.equal(turn, 13)
     assert.deepEqual(resultOf(options, [counted, counted]), {
@@ -29,7 +29,7 @@ describe('a closed loop', () => {
     const options = { op: 'both', inFlight: 1, warmUpMs: 0, measureMs: 20, run, now: ticking() }
     const counted = await count(options)
     const { p50, calls } = resultOf(options, [counted, counted])
-    // Each look at the clock takes a millisecond.
+    // Each clock read takes a millisecond.
     assert.deepEqual([p50, calls!.read!.p50, calls!.write!.p50].map(Math.round), [5, 3, 1])
   })
 

@@ -6,7 +6,7 @@ describe("process resource usage", () => {
   const numbers = Array.from({ length: 40 }, (_, i) => `${i + 3}`)
 
   it("is parsed from the fields after the process name, whatever the name contains", () => {
-    // Fields 14 and 15 are user and system time; those behind the name begin with the third.
+    // Fields 14 and 15 are user and system time. The first field after the name is field 3.
     const stat = `12 (a) R (b) ${numbers.join(' ')}`
     assert.deepEqual(parseUsage(stat, 'VmPeak:\t 9 kB\nVmRSS:\t  2048 kB\nRssFile:\t 1024 kB\n', 100), {
       cpuMs: 290,

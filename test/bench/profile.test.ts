@@ -18,7 +18,7 @@ describe('self times', () => {
       node(5, '(garbage collector)'),
     ]
     const samples = [1, 2, 4, 2, 3, 5, 5, 4, 1, 2, 5]
-    // The seventh came late: the process was not let run.
+    // The seventh sample is late because the process was descheduled.
     const timeDeltas = samples.map((_, i) => (i === 6 ? 90_000 : 1000))
     assert.deepEqual(selfTimes({ nodes, samples, timeDeltas }), [
       { name: 'encode', where: 'dist/wire/message.js:42', ms: 5, share: 5 / 9 },

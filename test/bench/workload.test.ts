@@ -6,12 +6,12 @@ import { Entry } from '../../src/index.ts'
 
 type Store = Parameters<typeof workloadOf>[1]
 
-/** A store in memory that tells what it was asked, such as `put key-1`. */
+/** An in-memory store that records its calls, such as `put key-1`. */
 class FakeStore implements Store {
   readonly asked: string[] = []
   readonly #entries = new Map<string, Entry>()
   #revision = 0
-  /** Reads see nothing of what was written. */
+  /** If set, reads do not see writes. */
   stale = false
 
   put(

@@ -31,7 +31,7 @@ describe("the Cluster page", { skip: NO_BROWSER }, () => {
     await page.getByText(new RegExp(`^(?!${leader.id})n\\d is the leader in term \\d+; 2 of 3`)).waitFor()
     const client = cluster.client()
     await Promise.all(Array.from({ length: 50 }, (_, i) => client.put(`key${i}`, 'value')))
-    // The new leader has never heard from the old one.
+    // The new leader has had no contact with the old one.
     assert.equal(
       await page
         .getByRole('region', { name: `Node ${leader.id}` })

@@ -1,4 +1,4 @@
-// `npm run pictures` renews the pictures of docs/console.md, from a cluster of its own.
+// `npm run pictures` regenerates the screenshots in docs/console.md, using its own cluster.
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import type { Page } from 'playwright-core'
@@ -31,7 +31,7 @@ await take('raft', 'raft', async (page) => {
     .getByRole('cell', { name: /votes for/ })
     .first()
     .waitFor()
-  // Lets the page show the write, too.
+  // Give the page time to show the write as well.
   await setTimeout(2000)
 })
 

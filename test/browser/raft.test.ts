@@ -27,7 +27,7 @@ describe("the Raft page", { skip: NO_BROWSER }, () => {
     const { exitCode, errors } = await balsa(...args, '--endpoints', [...cluster.addresses.values()].join())
     assert.equal(exitCode, 0, errors)
   }
-  /** Waits until all nodes reach each other and name the same leader. */
+  /** Waits until all nodes can reach each other and agree on the leader. */
   const settled = (): Promise<string> =>
     until('a leader of all nodes', async () => {
       const asked = [...cluster.addresses.values()].map((address) => callConsole(address, 'raft', {}))

@@ -9,19 +9,19 @@ interface FakeContainer {
   address: string
 }
 
-/** An engine that remembers what it was told: containers, and the input of what wrote rules. */
+/** A fake engine that records commands, containers and the input of commands that write rules. */
 class FakeEngine {
   readonly containers = new Map<string, FakeContainer>()
   readonly commands: string[] = []
-  /** By process: the last rules that were written into its network. */
+  /** The last rules written to each process's network namespace, by PID. */
   readonly rules = new Map<number, string>()
   readonly queues = new Map<number, string>()
-  /** Programs that are not there, or kernels that have not what they ask for. */
+  /** Programs that are not installed or lack kernel support. */
   readonly missing = new Set<string>()
   published = true
   services = ['n1', 'n2', 'n3', 'disks']
   freeKib = '100000'
-  /** How often a pause fails yet, as it does on a busy machine. */
+  /** The number of pause attempts that will still fail, as happens on a busy machine. */
   unfreezable = 0
   #next = 100
 

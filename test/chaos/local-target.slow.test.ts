@@ -10,7 +10,7 @@ import { FaultsError, LocalTarget } from '../../src/tools/chaos/index.ts'
 import type { StatusResponse } from '../../src/wire/cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
-/** What a relay is told, which answers later than the next request could come. */
+/** A fake relay that records requests and responds slowly enough for the next request to overlap. */
 async function relay(): Promise<{ control: string; told: unknown[] } & AsyncDisposable> {
   const told: unknown[] = []
   const server = createServer((request, response) => {
@@ -32,7 +32,10 @@ async function relay(): Promise<{ control: string; told: unknown[] } & AsyncDisp
 
 const IDS = ['n1', 'n2', 'n3']
 
-/** A cluster whose nodes this process stands for: nothing is done to it. Each has its id as its address. */
+/**
+ * A fake cluster in which this process stands in for every node, and is left untouched. Each node's address is its
+ * ID.
+ */
 async function cluster(control?: string, pid = process.pid): Promise<string> {
   const dir = temporaryFolder()
   const nodes = IDS.map((id) => {
@@ -42,7 +45,7 @@ async function cluster(control?: string, pid = process.pid): Promise<string> {
   return dir
 }
 
-/** What nodes answer that are who they should be. */
+/** The status response of a node with the expected identity. */
 const status = (address: string) => Promise.resolve({ id: address, pid: process.pid } as StatusResponse)
 
 describe("local cluster processes as a target", () => {

@@ -14,7 +14,7 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 const NODE = process.env.BALSA_NODE ?? process.execPath
 
-/** Waits are long because a loaded machine starts a node slowly; they end as soon as what they wait for is so. */
+/** The waits are long because nodes start slowly on a loaded machine. Each ends as soon as its condition holds. */
 const SCENARIO = {
   name: 'kill, pause and cut',
   nodes: 3,

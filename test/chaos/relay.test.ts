@@ -9,7 +9,7 @@ import { linkState } from '../../src/tools/chaos/relay/link-faults.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { until } from '../support/until.ts'
 
-/** One end of a connection, and what has arrived there. */
+/** One end of a connection, and the data it has received. */
 class End {
   readonly socket: Socket
   text = ''
@@ -22,7 +22,7 @@ class End {
     })
   }
 
-  /** Resolves when this much and no more has arrived. */
+  /** Resolves when exactly this text has arrived. */
   async has(text: string): Promise<void> {
     while (this.text !== text) {
       assert.ok(text.startsWith(this.text), `${this.text} instead of ${text}`)
@@ -34,7 +34,7 @@ class End {
 interface Lab {
   readonly relay: Relay
   readonly clock: ManualClock
-  /** Dials `n2` as `n1` does; resolves to both ends, the far one once there is one. */
+  /** Dials `n2` as `n1`. Resolves to both ends; the far end is available once it connects. */
   readonly dial: () => Promise<{ near: End; far: Promise<End> }>
 }
 
@@ -74,7 +74,7 @@ async function withRelay(test: (lab: Lab) => Promise<void>, random = 0): Promise
   }
 }
 
-/** What was written has had every chance to arrive: something that was written after it has, on another way. */
+/** Gives earlier writes time to arrive, by waiting for a later write on another connection. */
 async function arrived({ dial }: Lab): Promise<void> {
   for (let round = 0; round < 3; round++) {
     const { near, far } = await dial()
@@ -159,7 +159,7 @@ describe('the relay', () => {
       near.socket.write('a')
       await until('the bytes to wait', () => clock.timerCount > 0)
       clock.pass(49)
-      // What comes after the heal does not overtake what is on its way.
+      // Data sent after healing does not overtake data in flight.
       relay.setFaults(NO_LINK_FAULTS)
       near.socket.write('b')
       await arrived(lab)
@@ -214,7 +214,7 @@ describe('the relay', () => {
   it("passes what the bandwidth allows, and delays the rest", () =>
     withRelay(async ({ relay, clock, dial }) => {
       const { near, far } = await dial()
-      // 1000 bytes a millisecond.
+      // 1000 bytes per millisecond.
       relay.setFaults({ cuts: [], slow: { n1: { delayMs: 0, lossRate: 0, mbitPerSecond: 8 } } })
       const text = 'x'.repeat(10_000)
       near.socket.write(text)
@@ -231,7 +231,7 @@ describe('the relay', () => {
 describe("a one-way link between two nodes", () => {
   it("is shared round-robin by its connections, and buffers no more than its queue size", () => {
     const clock = new ManualClock({ realTurns: true })
-    const line = new Line(clock, () => 8) // 1000 bytes a millisecond
+    const line = new Line(clock, () => 8) // 1000 bytes per millisecond
     const sender = (left: number) => {
       const passed: number[] = []
       return {

@@ -22,7 +22,7 @@ const replica = (id: string, lastApplied: number, stateHash: string): FinalNode 
   stateHash,
 })
 
-/** A run in which all was well. */
+/** A run with no violations. */
 const GOOD: Evidence = {
   history: history('2'),
   unique: { acknowledged: ['u/1', 'u/2'], unknown: ['u/3'], failed: ['u/4'] },

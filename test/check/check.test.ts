@@ -15,7 +15,7 @@ import { kvMachine, registerMachine, type Machine } from './support/oracle.ts'
 
 type Register = Operation<RegisterInput, RegisterOutput>
 
-/** Concurrent writes of many values, and then a read of none of them: every subset has to be tried. */
+/** Concurrent writes of many values, then a read that matches none of them, so every subset must be tried. */
 function hard(key: string, writes: number): Register[] {
   const values = Array.from({ length: writes }, (_, index) => index)
   return [

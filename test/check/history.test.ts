@@ -14,7 +14,7 @@ import {
   type KvOutput,
 } from '../../src/tools/check/index.ts'
 
-/** A recorder whose clock shows 1, 2, 3 and so on, an event each. */
+/** A recorder whose clock advances by one per event: 1, 2, 3 and so on. */
 function recorder(): HistoryRecorder {
   let time = 0
   return new HistoryRecorder({ now: () => ++time })

@@ -18,13 +18,15 @@ import {
 } from './support/generate.ts'
 import { appendMachine, bruteForce, kvMachine, registerMachine, type Machine } from './support/oracle.ts'
 
-/** Small histories are compared with trying every order, so they are short and many. */
+/** These histories are checked against brute force, so they are short and numerous. */
 const SMALL_HISTORIES = 4000
 
 /** The revisions of small histories stay below this. */
 const REVISIONS = 14
 
-/** How many optional operations are tried in every choice; with more, the search itself says. */
+/**
+ * The maximum number of optional operations for which every subset is tried. Above that, the search itself decides.
+ */
 const FEW = 4
 
 interface Case<State, Input, Output> {
@@ -52,7 +54,7 @@ function testModel<State, Input, Output>({ model, workload }: Case<State, Input,
         assert.equal(verdict, expected, `seed ${seed}: ${JSON.stringify(history, null, 1)}`)
         verdicts[verdict]++
       }
-      // Both happen often, or the comparison says little.
+      // Both verdicts must be common for the comparison to be meaningful.
       assert.ok(verdicts.violation > SMALL_HISTORIES / 8, JSON.stringify(verdicts))
       assert.ok(verdicts.linearizable > SMALL_HISTORIES / 4, JSON.stringify(verdicts))
     })
@@ -84,7 +86,7 @@ function testModel<State, Input, Output>({ model, workload }: Case<State, Input,
   })
 }
 
-/** Whether there is an order of the first operations and some of the others. */
+/** Whether there is a legal order of all required operations and some of the optional ones. */
 function isLegal<State, Input, Output>(
   model: Model<State, Input, Output>,
   operations: readonly Operation<Input, Output>[],

@@ -5,7 +5,7 @@ import { appendModel } from '../../src/tools/check/models/append.ts'
 import { registerModel } from '../../src/tools/check/models/register.ts'
 import { absent, parseAppend, parseJepsen, readRecorded, recorded } from './support/shared.ts'
 
-/** What the whole set may take, windows included. It takes well under one. */
+/** The time limit for the whole set, including windows. It normally takes well under a second. */
 const MOST_SECONDS = 20
 
 describe("third-party histories", { skip: absent }, () => {

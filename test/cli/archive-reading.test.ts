@@ -21,7 +21,7 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 import { until } from '../support/until.ts'
 import { balsa } from './support/balsa.ts'
 
-// In the archives that are made here, revision N sets the key `count` to N, at N minutes past ten.
+// In these archives, revision N sets the key `count` to N, at N minutes past ten.
 const timeOf = (minute: number): number => Date.UTC(2020, 0, 1, 10) + minute * 60_000
 const at = (minute: number): string => new Date(timeOf(minute)).toISOString()
 

@@ -35,7 +35,7 @@ beforeEach(() => {
   dir = temporaryFolder()
 })
 
-/** A cluster whose node sends its copy when it is told to. */
+/** A cluster whose node sends its backup on demand. */
 async function sender(nodeId: string): Promise<{ world: FakeWorld; send: () => void }> {
   const { head, chunks } = await smallCopy(nodeId)
   let send: () => void = () => {}
@@ -159,7 +159,7 @@ describe("a backup file", () => {
 })
 
 describe("a restore directory", () => {
-  /** A backup file beside the directories of the test. */
+  /** A backup file next to the test's directories. */
   async function backupFile(): Promise<string> {
     const { world, send } = await sender('n1')
     send()
@@ -222,7 +222,7 @@ describe("a restore directory", () => {
 
 describe("requesting a backup from nodes", () => {
   type Call = ServerWritableStream<object, BackupResponse>
-  // A closed client of grpc-js keeps the connection to somebody who never said a word: this side ends it.
+  // A closed grpc-js client keeps its connection to a peer that never responded, so close it from this side.
   const sockets: Socket[] = []
   const silent = createServer((socket) => void sockets.push(socket.on('error', () => {})))
   const server = new Server()

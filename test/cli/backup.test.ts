@@ -22,7 +22,7 @@ interface Summary {
   readonly sessions: number
 }
 
-/** What `balsa restore --json` prints of the new cluster. */
+/** What `balsa restore --json` prints about the new cluster. */
 interface Restored {
   readonly clusterName: string
   readonly nodes: readonly string[]
@@ -35,7 +35,7 @@ async function backup(file: string, cluster: LiveCluster, node = 0): Promise<Sum
   return JSON.parse(done.text) as Summary
 }
 
-/** Keys as the store has them: value and revisions. */
+/** The stored entries for the keys: values and revisions. */
 async function entriesOf(client: BalsaClient, keys: readonly string[]): Promise<unknown[]> {
   const entries = await client.getMany(keys)
   return entries.map(
@@ -167,7 +167,7 @@ describe('a backup of a running cluster', () => {
     const value = Buffer.alloc(200_000, 'v')
     await Promise.all(Array.from({ length: 120 }, (_, i) => cluster.client.put(`key/${i}`, value)))
     const { chunks } = await openBackup(cluster.addresses)
-    // What is on its way already still comes: there is more than fits there.
+    // Data already in flight still arrives, but the backup is larger than that.
     await cluster[Symbol.asyncDispose]()
     await assert.rejects(async () => {
       for await (const chunk of chunks) assert.ok(chunk.length > 0, 'no chunk is empty')
@@ -237,7 +237,7 @@ describe('a restored cluster', () => {
       } finally {
         await Promise.all(nodes.map((node) => node.stop()))
       }
-      // Nor does its directory start under the other's name.
+      // Its directory does not start under the other cluster's name either.
       const wrong = startMember({ id: 'n3', dir: join(dir, stranger, 'n3'), peers, clusterName: majority })
       await assert.rejects(wrong, WrongDirectoryError)
     }

@@ -11,25 +11,25 @@ import { fakeWorld } from './support/fake-context.ts'
 
 const DAY_MS = 86_400_000
 
-/** The directory of one test, and `balsa certs` in it. */
+/** A per-test directory in which to run `balsa certs`. */
 class Certs {
   readonly dir = join(temporaryFolder(), 'certs')
 
-  /** Runs a command with `--json`. Returns the certificates that it names. */
+  /** Runs a command with `--json`. Returns the certificates it lists. */
   async make(...args: string[]): Promise<(Omit<CertificateFiles, 'until'> & { until: string })[]> {
     const world = fakeWorld()
     assert.equal(await world.run('certs', ...args, '--dir', this.dir, '--json'), 0, world.stderr.text)
     return (JSON.parse(world.stdout.text) as { certificates: [] }).certificates
   }
 
-  /** Runs a command that fails. Returns what it says. */
+  /** Runs a command that fails. Returns its error message. */
   async refusal(...args: string[]): Promise<string> {
     const world = fakeWorld()
     assert.equal(await world.run('certs', ...args, '--dir', this.dir), 2, world.stdout.text)
     return world.stderr.text
   }
 
-  /** The files that let a program be a node or a client. */
+  /** The TLS files for a node or a client. */
   pair(name: string): { ca: Buffer; cert: Buffer; key: Buffer; crl?: Buffer } {
     return { ca: this.read('ca.crt'), cert: this.read(`${name}.crt`), key: this.read(`${name}.key`) }
   }
@@ -41,7 +41,7 @@ class Certs {
 
 type Pair = ReturnType<Certs['pair']>
 
-/** Lets two sides check each other's certificate. Returns the reason why one refuses the other, or the client's name. */
+/** Runs a mutual TLS handshake. Returns the reason for rejection, or the client's name. */
 async function shake(server: Pair, client: Pair, host = 'localhost'): Promise<string> {
   const listening = createServer({ ...server, requestCert: true, rejectUnauthorized: false })
   listening.listen(0, '127.0.0.1')
@@ -126,7 +126,7 @@ describe('balsa certs', () => {
     const second = certs.pair('client-app')
     const [revoked] = await certs.make('revoke', 'app')
     assert.deepEqual([revoked?.kind, revoked?.name], ['client', 'app'])
-    // Both have the same key. Whoever has stolen it can use either.
+    // Both have the same key, so a stolen key works with either.
     for (const stolen of [first, second]) assert.equal(await shake(server(), stolen), 'CERT_REVOKED')
     assert.equal(await shake(server(), other), 'n1')
     // A new certificate for the old key would let the thief in again.

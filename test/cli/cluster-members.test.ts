@@ -9,14 +9,14 @@ import { clusterFile, closed, connected, withLocalWorld, type LocalWorld } from 
 
 const ready = /The cluster is ready/
 
-/** The members that the fake cluster names: the nodes in the file, of which all vote. */
+/** The members that the fake cluster reports: the nodes in the file, all voters. */
 function members(dir: string): Member[] {
   return clusterFile(dir).map(({ id, clientAddress, peerAddress }) => {
     return { id, clientAddress, peerAddress, voter: true, leader: false, connected: true, entriesBehind: 0 }
   })
 }
 
-/** Runs `balsa cluster …` beside the process of `cluster start`. */
+/** Runs `balsa cluster …` alongside the `cluster start` process. */
 async function cluster(
   dir: string,
   args: readonly string[],
@@ -112,7 +112,7 @@ describe('balsa cluster remove', () => {
       const again = start()
       await again.world.stdout.waitFor(ready)
       const after = clusterFile(dir)
-      // The founders stay the same, because the cluster is known by them.
+      // The founders stay the same, because they identify the cluster.
       assert.deepEqual(
         after.map(({ id, clientAddress, restartCommand }) => [id, clientAddress, restartCommand]),
         [0, 2].map((i) => [before[i]!.id, before[i]!.clientAddress, before[i]!.restartCommand]),

@@ -129,7 +129,7 @@ describe('balsa cluster start', () => {
         await world.stdout.waitFor(new RegExp(`n2 is back \\(pid ${second}, started manually\\)`))
         assert.equal(clusterFile(local.dir)[1]!.pid, second)
         await end(byHand[1]!)
-        // At the same moment as the last one ended, for all that the cluster can see.
+        // As far as the cluster can tell, this starts at the same instant the previous one exited.
         const third = await startAgain()
         world.signals.emit('SIGINT')
         assert.equal(await exit, 0)
@@ -276,7 +276,7 @@ describe('balsa cluster start', () => {
         stdio: ['pipe', 'pipe', 'inherit'],
       })
       try {
-        // The end of standard input does not end it.
+        // Closing standard input does not stop it.
         supervisor.stdin.end()
         let text = ''
         while (!text.includes('Ctrl-C to stop')) {

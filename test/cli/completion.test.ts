@@ -99,7 +99,7 @@ describe('balsa completion', () => {
     assert.match(errors, /bash, zsh, fish/)
   })
 
-  // The last test, because it turns the checks on.
+  // This test must be last, because it turns access control on.
   it('offers only keys that the user may read', async () => {
     const lines = [
       'user add root secret-1',

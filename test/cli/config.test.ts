@@ -63,7 +63,7 @@ describe("node configuration", () => {
       const { tlsCert, tlsKey, tlsCa } = config
       return [tlsCert, tlsKey, tlsCa, warnings.filter((text) => text.includes('BALSA_')).join()]
     }
-    // One environment may have those of a node and of a client.
+    // One environment may have both node and client variables.
     assert.deepEqual(tlsOf({ ...older, ...own }), ['n1.crt', 'n1.key', undefined, ''])
     const client = { BALSA_CLIENT_TLS_CERT: 'ann.crt', BALSA_CLIENT_TLS_KEY: 'ann.key' }
     assert.deepEqual(tlsOf(client), [undefined, undefined, undefined, ''])
@@ -72,7 +72,8 @@ describe("node configuration", () => {
     assert.deepEqual([cert, key, ca], ['ann.crt', 'ann.key', 'ca.crt'])
     assert.match(warning!, /files in BALSA_TLS_CA, BALSA_TLS_CERT, BALSA_TLS_KEY, not those in its config/)
     assert.match(warning!, /set BALSA_SERVER_TLS_CA, BALSA_SERVER_TLS_CERT, BALSA_SERVER_TLS_KEY$/)
-    // Nobody else reads this one. So it counts beside newer names: without the list, thieves would be let in.
+    // Only nodes read this variable, so it still applies alongside the newer names. Without the CRL, revoked
+    // certificates would be accepted.
     const crl = { ...own, BALSA_SERVER_TLS_CA: 'ca.crt', BALSA_TLS_CRL: 'ca.crl' }
     assert.equal(resolveConfig({ env: crl }).config.tlsCrl, 'ca.crl')
   })
@@ -168,7 +169,7 @@ describe("node configuration", () => {
       env: { BALSA_PEERS: `\n\t${THREE.replaceAll(',', ',\n')}\n` },
     })
     assert.equal(lines.config.peers.size, 3)
-    const data = 'می\u200cخواهم' // a word that is not written without its joiner
+    const data = 'می\u200cخواهم' // a word whose spelling requires the zero-width non-joiner
     assert.equal(resolveConfig({ flags: { data } }).config.dataDir, data)
   })
 
@@ -343,7 +344,7 @@ describe("node configuration", () => {
     assert.deepEqual(resolveConfig({ env: { BALSA_NODE_ID: 'x', BALSA_ID: 'n2' } }).warnings, [])
     for (const name of ['BALSA_LOCK_TOKEN', 'BALSA_KEY', 'BALSA_PORT_7001_TCP', 'BALSA_SERVICE_HOST'])
       assert.deepEqual(meant(name), [])
-    // It is the reason of the problem.
+    // That variable is the cause of the problem.
     const missing = problemsOf({ env: { BALSA_NODE_ID: 'n2', BALSA_PEERS: THREE } })
     assert.match(missing, /--id is missing[^]*BALSA_NODE_ID .* did you mean BALSA_ID\?/)
   })
@@ -368,7 +369,7 @@ describe("node configuration", () => {
 
   describe("and the process heap", () => {
     const GIB = 1024 * MIB
-    // As Node 20 has it on machines of 512 MiB, of 2 GiB and of 4 GiB.
+    // The heap limits of Node 20 on machines with 512 MiB, 2 GiB and 4 GiB.
     const [small, medium, large] = [259 * MIB, 1048 * MIB, 2096 * MIB]
 
     it("is accepted if everything that may be kept on the heap fits", () => {

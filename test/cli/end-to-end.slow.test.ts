@@ -11,7 +11,7 @@ import { clusterFile } from './support/local-cluster.ts'
 const MAIN = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 const ENV = { PATH: process.env.PATH, BALSA_ELECTION_MS: '300', BALSA_HEARTBEAT_MS: '50' }
 
-/** A process of this CLI, and what it has printed. */
+/** A CLI process and its output. */
 class Program {
   readonly child: ChildProcess
   readonly exited: Promise<number | null>
@@ -28,7 +28,7 @@ class Program {
     }
   }
 
-  /** What the pattern found, once it is printed; fails where the process ends without it. */
+  /** Resolves to the match once it is printed. Rejects if the process exits first. */
   async waitFor(pattern: RegExp): Promise<RegExpExecArray> {
     for (;;) {
       const found = pattern.exec(this.text)

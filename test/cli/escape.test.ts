@@ -31,7 +31,7 @@ describe('control characters', () => {
     // A watch ends when its reader is gone.
     if (args[0] === 'watch') world.stdout.once('text', () => world.stdout.destroy())
     const { text, errors } = await balsaIn(world, ...at, ...args)
-    // Before an error, there may be a progress bar.
+    // A progress bar may precede the error.
     return text + errors.replace(/^.*?(?=balsa: )/s, '')
   }
 

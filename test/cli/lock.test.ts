@@ -10,7 +10,7 @@ import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { balsa, balsaIn, realWorld } from './support/balsa.ts'
 
-/** Says that it is there, and takes its time to end. */
+/** Signals that it has started, and is slow to exit. */
 const WORKER = `
 trap 'sleep 0.1; echo worker >>log; exit' TERM
 echo $$ >ready
@@ -27,7 +27,7 @@ describe('balsa lock and balsa elect', () => {
     cluster = await LiveCluster.start(dir, 1, 'locks')
     to = ['--endpoints', cluster.addresses.join()]
     await writeFile(join(dir, 'worker'), WORKER)
-    // To read one of them waits for somebody who writes, and to write for somebody who reads.
+    // Reading a FIFO blocks until there is a writer, and vice versa.
     execFileSync('mkfifo', [join(dir, 'ready'), join(dir, 'go')])
   })
   after(async () => {
@@ -37,7 +37,7 @@ describe('balsa lock and balsa elect', () => {
   const inShell = (script: string): string[] => ['--', 'sh', '-c', `cd '${dir}'; ${script}`]
   const ready = async (): Promise<number> => Number(await readFile(join(dir, 'ready'), 'utf8'))
 
-  /** What was written to the log since it was last asked for. */
+  /** What was written to the log since the last call. */
   async function logged(): Promise<string> {
     const text = await readFile(join(dir, 'log'), 'utf8')
     await rm(join(dir, 'log'))
@@ -63,7 +63,7 @@ describe('balsa lock and balsa elect', () => {
   const cases = [
     { command: 'lock', signal: 'SIGTERM', script: 'sh worker; echo done' },
     { command: 'elect', signal: 'SIGHUP', script: 'sh worker & wait' },
-    // Whoever has started the worker is gone. Only Linux tells where it comes from.
+    // The worker's parent has exited. Only Linux can trace where it came from.
     { command: 'lock', signal: 'SIGINT', script: '(sh worker &); sleep 60', on: 'linux' },
   ]
   for (const { command, signal, script, on = process.platform } of cases) {
@@ -128,7 +128,7 @@ describe('balsa lock and balsa elect', () => {
     const { exitCode, errors } = await running
     assert.equal(exitCode, 3)
     assert.match(errors, /lost the lock or leadership/)
-    // The pipe ends when nobody is left who could write to it.
+    // The pipe closes when its last writer is gone.
     await worker
   })
 

@@ -10,7 +10,7 @@ import {
 } from '../../src/errors.ts'
 import { fakeWorld, type FakeMethods } from './support/fake-context.ts'
 
-/** Five nodes, of which the first ones answer. */
+/** Five nodes, of which the first `reachable` respond. */
 function status(answering: number): ClusterStatus {
   const nodes = [1, 2, 3, 4, 5].map(
     (n) => ({ id: `n${n}`, clientAddress: `h${n}:1`, reachable: n <= answering, health: '' }) as NodeStatus,

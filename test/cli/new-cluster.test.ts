@@ -9,7 +9,9 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 import { balsa } from './support/balsa.ts'
 
 describe('balsa recover --force-new-cluster', () => {
-  /** Runs the command on the recorded directory, after `change` to it. Returns also which files it has then. */
+  /**
+   * Applies `change` to the recorded directory and runs the command on it. Also returns the files it has afterward.
+   */
   async function force(change: (directory: string) => unknown, ...flags: string[]) {
     const parent = temporaryFolder()
     const directory = join(parent, 'n1')

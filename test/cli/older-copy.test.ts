@@ -11,7 +11,7 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 import { until } from '../support/until.ts'
 import { balsa } from './support/balsa.ts'
 
-/** Three nodes of this process, each on a directory that a test may exchange. */
+/** Three in-process nodes, each on a directory that a test may swap. */
 class Nodes implements AsyncDisposable {
   readonly #dir: string
   readonly #peers: string
@@ -26,7 +26,7 @@ class Nodes implements AsyncDisposable {
     return join(this.#dir, id)
   }
 
-  /** @param peers where the nodes are, as this one is told */
+  /** @param peers the peer addresses given to this node */
   async start(id: string, dir = this.dataOf(id), peers = this.#peers): Promise<RunningNode> {
     const node = await startMember({ id, dir, peers, clusterName: 'copies' })
     if (dir === this.dataOf(id)) this.#running.set(id, node)
@@ -38,12 +38,12 @@ class Nodes implements AsyncDisposable {
     this.forget(id)
   }
 
-  /** It has stopped by itself. */
+  /** Forgets a node that stopped on its own. */
   forget(id: string): void {
     this.#running.delete(id)
   }
 
-  /** The list of peers, with another address for one of them. */
+  /** The peer list, with a different address for one node. */
   async withOtherAddress(id: string): Promise<string> {
     const [, port] = (await peersOf(1)).split('=')
     return this.#peers.replace(new RegExp(`${id}=[^,]*`), `${id}=${port!}`)
@@ -56,7 +56,7 @@ class Nodes implements AsyncDisposable {
   async put(key: string): Promise<void> {
     await using client = new BalsaClient({ endpoints: this.addresses, timeoutMs: 20_000 })
     await client.put(key, 'x')
-    // What was read was confirmed by a majority, and by then each has heard how far the others' logs are.
+    // A majority confirmed the read, and by then each node knows how far the others' logs go.
     assert.ok(await client.get(key))
   }
 
@@ -64,7 +64,7 @@ class Nodes implements AsyncDisposable {
     return holds(this.addresses, key)
   }
 
-  /** Waits until all that run are healthy, or the one is as the pattern says. */
+  /** Waits until all running nodes are healthy, or until the given node's health matches the pattern. */
   async healthy(id?: string, health = /^serving$/): Promise<void> {
     await using client = new BalsaClient({ endpoints: this.addresses, timeoutMs: 20_000 })
     await until(`${id ?? 'every node'} to become ${health}`, async () => {
@@ -84,7 +84,7 @@ async function holds(endpoints: readonly string[], key: string): Promise<boolean
   return (await client.get(key)) !== undefined
 }
 
-/** Three nodes that serve. */
+/** Three serving nodes. */
 async function cluster(dir: string): Promise<Nodes> {
   const nodes = new Nodes(dir, await peersOf(3))
   await Promise.all(['n1', 'n2', 'n3'].map((id) => nodes.start(id)))
@@ -93,7 +93,7 @@ async function cluster(dir: string): Promise<Nodes> {
   return nodes
 }
 
-/** Why a node has stopped. */
+/** The error that stopped a node. */
 async function endOf(node: RunningNode): Promise<OlderCopyError> {
   const error = await node.stopped
   assert.ok(error instanceof OlderCopyError, String(error))

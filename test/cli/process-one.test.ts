@@ -10,7 +10,7 @@ import { startLiveNode } from '../support/live-cluster.ts'
 
 const MAIN = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 
-/** Runs a program as process 1, as Docker does. */
+/** Runs a program as PID 1, as Docker does. */
 const AS_FIRST = ['unshare', '--user', '--map-root-user', '--pid', '--fork', '--kill-child'] as const
 
 describe("PID 1 in a container", () => {
@@ -38,7 +38,7 @@ describe("PID 1 in a container", () => {
       const program = [process.execPath, MAIN, 'watch', '--endpoints', node.clientAddress]
       const outer = spawn(unshare, [...options, ...program], { stdio: ['ignore', 'pipe', 'inherit'] })
       const ended = once(outer, 'close') as Promise<[number | null]>
-      // It prints a change only once it watches.
+      // It prints a change only after the watch has started.
       const timer = setInterval(() => void client.put('a', 'b'), 100)
       await once(outer.stdout, 'data')
       clearInterval(timer)

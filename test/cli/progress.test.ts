@@ -9,7 +9,7 @@ describe('progress', () => {
     terminal.isTTY = true
     const progress = showProgress(terminal, 'Restoring', 10_000_000)
     progress.at(5_000_000, 1234)
-    // More than was estimated is no mistake.
+    // Exceeding the estimate is not an error.
     progress.at(12_000_000, 2345)
     progress[Symbol.dispose]()
     assert.match(terminal.text, /Restoring █*░+ 0%/)

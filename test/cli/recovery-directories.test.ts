@@ -20,7 +20,7 @@ function treeOf(directory: string): string[] {
   return [directory, ...names.map((name) => join(directory, name))]
 }
 
-/** A directory behind a link, as systemd makes it. If this is root, it belongs to the service. */
+/** A directory behind a symlink, as systemd creates it. When running as root, the service user owns it. */
 function stateDirectory({ isEmpty = false } = {}): { link: string; real: string } {
   const [link, real] = [join(temporaryFolder(), 'balsa'), join(fs.realpathSync(temporaryFolder()), 'balsa')]
   fs.mkdirSync(real, { mode: 0o750 })

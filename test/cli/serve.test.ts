@@ -11,7 +11,7 @@ import { IDENTITY_FILE } from '../../src/storage/identity.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { fakeWorld, type FakeOptions } from './support/fake-context.ts'
 
-/** A node that runs until it is told otherwise. */
+/** A node that runs until it is stopped. */
 function fakeNode() {
   const configs: NodeConfig[] = []
   let end: (error: StopError | undefined) => void = () => {}
@@ -83,7 +83,7 @@ describe('balsa serve', () => {
     await world.stdout.waitFor(/the node is up/)
     world.signals.emit('SIGTERM')
     await world.stdout.waitFor(/"drainMs":600000,"msg":"the node is stopping"/)
-    // npm passes a signal on that the node may have got, too.
+    // npm forwards a signal that the node may also have received directly.
     world.signals.emit('SIGTERM')
     assert.equal(told, 1)
     await sleep(SAME_SIGNAL_MS + 50)
@@ -182,7 +182,7 @@ describe('balsa serve', () => {
   it("reads the file given by --config or BALSA_CONFIG", async () => {
     const dir = temporaryFolder()
     const path = join(dir, 'balsa.json')
-    // As Windows' editors save it: that is no part of any value.
+    // Saved as Windows editors do. The BOM and CRLFs are not part of any value.
     await writeFile(path, '\ufeff{\r\n  "id": "x7",\r\n  "clusterName": "from-file"\r\n}\r\n')
     for (const [args, env] of [
       [['--config', path], {}],

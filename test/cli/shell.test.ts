@@ -155,7 +155,7 @@ describe('balsa shell with a cluster', () => {
     world.stdout.isTTY = true
     const shows = (pattern: RegExp) =>
       until(`${pattern}`, () => pattern.test(world.stdout.text), { evidence: () => world.stdout.text })
-    // Readline looks at the real environment, and edits no lines on a dumb terminal.
+    // Readline reads the real environment, and disables line editing on a dumb terminal.
     process.env.TERM = 'xterm'
     const ended = world.run(...shell())
     await shows(/balsa> /)

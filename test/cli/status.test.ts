@@ -31,7 +31,7 @@ function node(id: string, role: NodeRole, port: number): NodeStatus {
       totalBytes: 2 ** 40,
       lowOnSpace: id === 'n2',
       checkpointAgeMs: 1234,
-      // n2 is older than this field.
+      // n2 runs a version that predates this field.
       stateSpace: id === 'n2' ? null : { liveBytes: 500, historyBytes: 300, reclaimableBytes: 199 },
     },
     cache: { bytes: 2 ** 20, hits: 9, misses: 1 },

@@ -7,7 +7,7 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 import { balsaIn, realWorld } from './support/balsa.ts'
 import { fakeWorld } from './support/fake-context.ts'
 
-/** Called before each transaction of a command, with its number from 1. */
+/** Called before each of a command's transactions, with its 1-based number. */
 type Meanwhile = (transaction: number, signals: EventEmitter) => unknown
 
 describe('copy and move', () => {
@@ -25,7 +25,7 @@ describe('copy and move', () => {
   })
   beforeEach(() => client.deleteRange({ from: '' }))
 
-  /** Runs a command while others use the store. */
+  /** Runs a command while other clients use the store. */
   async function balsa(args: string, meanwhile: Meanwhile = () => {}) {
     let transactions = 0
     class Watched extends BalsaClient {
@@ -49,7 +49,7 @@ describe('copy and move', () => {
     return found
   }
 
-  /** Three values of which two fit into one part. */
+  /** Three values, two of which fit into one batch. */
   const putLarge = () => putAll(Object.fromEntries(['1', '2', '3'].map((i) => [`a/${i}`, i.repeat(800_000)])))
 
   it("write 2,500 keys atomically, keep them when interrupted, and finish when rerun", async () => {

@@ -18,7 +18,7 @@ async function saved(content: string | Uint8Array): Promise<string> {
   return path
 }
 
-/** A text as editors and programs save it. */
+/** The ways in which editors and programs save text. */
 const WAYS: Readonly<Record<string, (text: string) => Uint8Array>> = {
   'in UTF-8': (text) => Buffer.from(text),
   'with a byte order mark and the line ends of Windows': (text) =>
@@ -33,7 +33,7 @@ const methods: FakeMethods = {
   changeRights: () => Promise.resolve(),
 }
 
-/** Runs a command with what it reads in a file and as standard input. Returns what it asked of the client, or its error. */
+/** Runs a command with its input both in a file and on standard input. Returns its client calls, or its error. */
 async function both(
   content: string | Uint8Array,
   ...command: string[]

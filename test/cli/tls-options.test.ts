@@ -26,7 +26,7 @@ describe("the certificate options", () => {
     assert.deepEqual(await connected({}, '--endpoints', 'a:1', '--tls-ca', file), expected)
     assert.deepEqual(await connected({ BALSA_CLIENT_TLS_CA: file, BALSA_ENDPOINTS: 'a:1' }), expected)
     assert.deepEqual(await connected({ BALSA_TLS_CA: file, BALSA_ENDPOINTS: 'a:1' }), expected)
-    // The older names are those of a node, which has its environment in common with this command.
+    // The older variable names belong to a node that shares this command's environment.
     const node = { BALSA_TLS_CERT: 'n1.crt', BALSA_TLS_KEY: 'n1.key', BALSA_TLS_CA: 'other.crt' }
     const mixed = { ...node, BALSA_CLIENT_TLS_CA: file, BALSA_ENDPOINTS: 'a:1' }
     assert.deepEqual(await connected(mixed), expected)

@@ -90,7 +90,7 @@ describe('stale reads', () => {
     await clock.advance(100)
     assert.equal(stale.value?.text(), 'up')
     assert.equal(linearizable.settled, false)
-    // While the search for a leader goes on, each of them is answered at once.
+    // Each read is served immediately while the search for a leader continues.
     for (let count = 0; count < 10; count++) {
       const next = new Outcome(client.get('warm', { consistency: 'stale' }))
       await clock.advance(10)

@@ -17,7 +17,7 @@ import { balsa } from '../cli/support/balsa.ts'
 import { MockProxy, type OwnAnswer } from './mock-proxy.ts'
 import { FakeCluster, Outcome } from './support.ts'
 
-/** Far more than any of these answers takes. A client that tries again until then would exceed the time-out of the test. */
+/** Far longer than any of these responses takes. A client that retried this long would exceed the test timeout. */
 const LONG_MS = 60_000
 
 function http(code: number, more: OwnAnswer['headers'] = {}): OwnAnswer {
@@ -34,7 +34,10 @@ function errorOf(call: Promise<unknown>): Promise<BalsaError> {
   )
 }
 
-/** Answers that no further try would change: what the proxy says, the code of the error, the exit code of a command, and a part of the message. */
+/**
+ * Responses that no retry would change: the proxy's response, the error code, a command's exit code and part of the
+ * message.
+ */
 const FINAL: readonly (readonly [string, OwnAnswer, ErrorCode, number, RegExp])[] = [
   ['a login that is missing', http(401), 'UNAUTHENTICATED', 3, /HTTP status 401 \(Unauthorized\): .*authentication/],
   ['a rule', http(403), 'PERMISSION_DENIED', 3, /HTTP status 403 \(Forbidden\)/],
@@ -68,7 +71,7 @@ const FINAL: readonly (readonly [string, OwnAnswer, ErrorCode, number, RegExp])[
 describe('a client behind a proxy', () => {
   let node: LiveNode
   before(async () => {
-    // Nobody is at the address that the node tells to clients: the proxy is their only way.
+    // Nothing listens on the node's advertised address, so clients can reach it only through the proxy.
     const [nobody] = await reservePorts(1)
     node = await startLiveNode({ advertise: `127.0.0.1:${nobody}` })
   })
@@ -141,7 +144,7 @@ describe('a client behind a proxy', () => {
     proxy.isSilent = true
     const put = errorOf(client.put('perhaps', 'v'))
     await until('the write to happen', async () => (await other.get('perhaps')) !== undefined)
-    // Its answer never comes. The proxy starts anew, and refuses everybody from then on.
+    // The response never arrives. The proxy restarts and then refuses every request.
     proxy.answer = () => http(403)
     proxy.cut()
     const error = await put
@@ -165,7 +168,7 @@ describe('a client behind a proxy', () => {
     proxy.mostBytes = 100_000
     await using client = new BalsaClient({ endpoints: [proxy.address] })
     const large = errorOf(client.put('large', Buffer.alloc(200_000), { timeoutMs: 1000 }))
-    // Together, these have more bytes than a stream may have.
+    // Together, these exceed the byte limit of a stream.
     for (let i = 0; i < 4; i++) await client.put(`limited/${i}`, Buffer.alloc(40_000))
     const error = await large
     assert.deepEqual([error.code, error.outcomeUnknown], ['OUTCOME_UNKNOWN', true])

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { CopyBenefit } from '../../src/client/dispatch/fast-writes.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
-/** Copied writes one after the other: enough nodes hold each after `doneMs`, and the leader's answer comes after 20 ms. */
+/** Runs copied writes in sequence. Enough nodes hold each one after `doneMs`, and the leader responds after 20 ms. */
 function measure(benefit: CopyBenefit, clock: ManualClock, writes: number, doneMs: number): void {
   for (let id = 1; id <= writes; id++) {
     benefit.sent(id)
@@ -11,12 +11,12 @@ function measure(benefit: CopyBenefit, clock: ManualClock, writes: number, doneM
     benefit.done(id)
     clock.spend(20 - doneMs)
     benefit.responded(id)
-    // Past the pause between two that are measured.
+    // Skip the pause between two measured writes.
     clock.spend(100)
   }
 }
 
-/** True if copies are sent of all writes, not only of those that are measured. */
+/** True if all writes are copied, not only the measured ones. */
 function copiesAll(benefit: CopyBenefit, clock: ManualClock): boolean {
   benefit.sent(1000)
   const result = benefit.worthwhile

@@ -162,7 +162,7 @@ describe('a client of a live node', () => {
       for (const key of 'abcde') assert.deepEqual(await keysOf(brief.history(key)), [key, key])
     })
 
-    // The number of each lease goes into the high bits of its id, which has room for 32,767.
+    // Each lease's number goes into the high bits of its ID, which have room for 32,767.
     it('counts the puts of nested transactions together', async () => {
       const then = ['a', 'b'].map((name) => ({
         transaction: {

@@ -3,7 +3,7 @@ import type { ErrorDetail } from '../../src/wire/error-detail.ts'
 import type { ClientRequest, ServerResponseBody } from '../../src/wire/frames.ts'
 import type { Command, CommandResult, KeyEntry } from '../../src/wire/types.ts'
 
-/** What all nodes of the fake cluster apply to: keys, sessions, and how often each write was applied. */
+/** The state shared by all nodes of the fake cluster: keys, sessions, and how often each write was applied. */
 export class FakeStore {
   revision = 0
   readonly entries = new Map<string, KeyEntry>()

@@ -6,7 +6,7 @@ import { FakeCluster, type FakeNode, Outcome } from './support.ts'
 
 const HOLDING: Holding = { term: 1, configuration: 0, rights: 0, quorum: 0 }
 
-/** The node says that it holds the write of its last request. */
+/** Makes the node report that it holds the write from its last request. */
 function hold(node: FakeNode, holding: Holding): void {
   const writer = new ServerFrameWriter()
   writer.held(node.requests.at(-1)!.id, holding)
@@ -14,7 +14,7 @@ function hold(node: FakeNode, holding: Holding): void {
 }
 
 describe("a client's fast write", () => {
-  /** A client whose streams to all nodes are open, and whose leader says nothing from now on. */
+  /** A client with open streams to all nodes, whose leader stops responding. */
   async function ready(): Promise<{ cluster: FakeCluster; put: () => Outcome<unknown> }> {
     const cluster = new FakeCluster()
     const client = cluster.client({ timeoutMs: 60_000 })
@@ -50,7 +50,7 @@ describe("a client's fast write", () => {
     hold(n3, HOLDING)
     store.sessions.clear()
     n1.answer([n1.requests.at(-1)!.id, store.run(n1.requests.at(-1)!)])
-    // It gives the client another session, and says nothing of the write.
+    // The node opens a new session for the client, but does not respond to the write.
     n1.handler = (request) => (request.body.type === 'openSession' ? store.run(request) : undefined)
     await clock.advance(20)
     assert.equal(n1.commands.at(-1)!.sequence, 1)

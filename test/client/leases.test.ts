@@ -6,7 +6,7 @@ import { type FakeNode, Outcome, result, warmCluster } from './support.ts'
 
 const TTL = 9000
 
-/** Lets a node grant leases and keep alive those that are not in `ended`. Returns the renewals that came, with their times. */
+/** Makes a node grant leases and renew those not in `ended`. Returns the renewals received, with their times. */
 function serveLeases(node: FakeNode, ended = new Set<bigint>()): { at: number; leases: readonly bigint[] }[] {
   const renewals: { at: number; leases: readonly bigint[] }[] = []
   let last = 2n ** 60n
@@ -34,7 +34,7 @@ async function leaseFor(warm: Awaited<ReturnType<typeof warmCluster>>, ttlMs = T
   return lease.value
 }
 
-/** The leases that a node was asked to end. */
+/** The leases that a node was asked to revoke. */
 function revokedAt(node: FakeNode): string[] {
   return node.commands.flatMap(({ operation }) =>
     operation.type === 'revokeLease' ? [`${operation.lease}`] : [],
@@ -158,7 +158,7 @@ describe('a lease', () => {
       node.silent = false
     }
     await warm.clock.advance(5 * TTL)
-    // Another node may pass it on to the leader.
+    // Another node may forward it to the leader.
     assert.deepEqual(warm.cluster.members.flatMap(revokedAt), [lease.id])
   })
 

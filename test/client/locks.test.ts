@@ -18,7 +18,7 @@ describe('a lock', () => {
   })
 
   it("ignores other keys under its name, and does not change them", async () => {
-    // Some are called like the places to come, which have the numbers of their leases.
+    // Some are named like future queue keys, which use their lease IDs.
     const data = Array.from({ length: 64 }, (_, i) => [`report/${i.toString(16)}`, `${i}`] as const)
     await client.putMany(data)
     const lease = await client.lease({ ttlMs: 10_000 })

@@ -17,7 +17,7 @@ describe('losing the leader', () => {
 
   it('sends the same (session, sequence) again, and the write is applied once', async () => {
     const { cluster, clock, client, n1, n2 } = await warmCluster()
-    // n1 applies, and dies before its answer leaves.
+    // n1 applies the write, and dies before responding.
     n1.handler = (request) => void cluster.store.run(request)
     const put = new Outcome(client.put('k', 'v'))
     await clock.advance(3)
@@ -183,7 +183,7 @@ describe('losing the leader', () => {
     n1.handler = () => undefined
     const put = new Outcome(client.put('k', 'v'))
     await clock.advance(5)
-    // The watch comes due (a second after the request was sent), and in the same turn the answer is read.
+    // The liveness check fires (a second after the request was sent) in the same turn as the response is read.
     const { id } = n1.requests[0]!
     clock.after(995, () => clock.soon(() => n1.answerNow([id, result({ revision: 3, succeeded: true })])))
     await clock.advance(1010)

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { WrongClusterError } from '../../src/errors.ts'
 import { FakeCluster, type FakeNode, Outcome } from './support.ts'
 
-/** Each node leads a cluster of its own, or one in common with those of the same name. */
+/** Each node leads its own cluster, or shares one with the nodes that have the same cluster name. */
 function clusterOf(names: Readonly<Record<string, string>>): FakeCluster {
   const cluster = new FakeCluster()
   for (const node of cluster.members) {
@@ -11,7 +11,7 @@ function clusterOf(names: Readonly<Record<string, string>>): FakeCluster {
     const own = cluster.members.filter(({ endpoint }) => names[endpoint] === name)
     node.clusterId = Buffer.from(name)
     node.leader = { id: own[0]!.id, clientAddress: own[0]!.endpoint, term: 1 }
-    // As in a container network: clients reach the nodes by other addresses.
+    // As in a container network, clients reach the nodes at different addresses.
     node.knownMembers = own.map(({ id }) => `${id}:7001`)
   }
   return cluster

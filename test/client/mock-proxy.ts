@@ -11,19 +11,18 @@ import {
 } from 'node:http2'
 import type { AddressInfo } from 'node:net'
 
-/** What a proxy answers by itself: headers, and the text of a page. */
+/** A response from the proxy itself: headers and a page body. */
 export interface OwnAnswer {
   readonly headers: OutgoingHttpHeaders
   readonly page?: string
 }
 
-/** An HTTP/2 proxy in front of a node, which answers by itself whenever the test says so. */
+/** An HTTP/2 proxy in front of a node. A test can make it respond instead of forwarding. */
 export class MockProxy implements AsyncDisposable {
-  /** The paths that were asked for. */
   readonly asked: string[] = []
-  /** Returns what the proxy answers by itself; undefined if it passes the request on. */
+  /** Returns the proxy's own response, or undefined to forward the request. */
   answer: (headers: IncomingHttpHeaders) => OwnAnswer | undefined
-  /** Keeps to itself what the node sends. */
+  /** If set, drops everything the node sends. */
   isSilent = false
   /** Resets a stream on which a client sends more bytes than this, as nginx does by default. */
   mostBytes = Infinity
@@ -44,7 +43,7 @@ export class MockProxy implements AsyncDisposable {
       )
   }
 
-  /** @param node its `host:port`; undefined if there is none, and the proxy always answers by itself */
+  /** @param node the node's `host:port`, or undefined if the proxy always responds itself */
   static async start(
     node: string | undefined,
     answer: MockProxy['answer'] = () => undefined,
@@ -59,7 +58,7 @@ export class MockProxy implements AsyncDisposable {
     return `127.0.0.1:${(this.#server.address() as AddressInfo).port}`
   }
 
-  /** Cuts all connections of clients, as a proxy does that starts anew. */
+  /** Closes all client connections, as a restarting proxy does. */
   cut(): void {
     for (const session of this.#sessions) session.destroy()
     this.#sessions.clear()

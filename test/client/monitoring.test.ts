@@ -139,7 +139,7 @@ describe("mirror events", () => {
     await change(2)
     cluster.watches.at(-1)!.listener.closed(undefined)
     await clock.advance(1000)
-    // A program that has failed to take a change must hear of it.
+    // A program that failed to process a change must be notified.
     const failure = new InvalidArgumentError('not taken')
     const errors: Error[] = []
     mirror.on('error', (error) => errors.push(error))

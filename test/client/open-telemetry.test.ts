@@ -67,7 +67,7 @@ describe('openTelemetry', () => {
     )
     const [duration, retries] = metrics.map(({ dataPoints }) => dataPoints[0]!)
     assert.deepEqual(duration!.attributes, attributes)
-    // Three round trips of the manual clock: the refusal, the new leader's hello, and the answer.
+    // Three round trips on the manual clock: the refusal, the new leader's hello, and the response.
     assert.equal((duration!.value as Histogram).sum, 0.006)
     assert.equal(retries!.value, 1)
   })

@@ -164,7 +164,7 @@ describe('the outcome of a call', () => {
     n1.handler = () => undefined
     const before = clock.timerCount
     for (let timeoutMs = 1000; timeoutMs > 500; timeoutMs--) void new Outcome(client.get('k', { timeoutMs }))
-    // One for all deadlines; and one that watches the node's silence, once a first frame is full and sent.
+    // One timer for all deadlines, and one that detects a silent node once the first full frame is sent.
     assert.ok(clock.timerCount <= before + 2, `${clock.timerCount - before} timers for 500 calls`)
   })
 
@@ -343,7 +343,7 @@ describe("an expired session", () => {
 
   it("never retries a write with an unknown outcome in a new session opened by another write", async () => {
     const { cluster, clock, client, n1 } = await warmCluster()
-    // The first write's answer is lost; the leader goes; a second write finds that the session is gone.
+    // The first write's response is lost, the leader goes down, and a second write finds the session expired.
     let lose = true
     n1.handler = (request) => (lose ? undefined : n1.serve(request))
     const first = new Outcome(client.put('first', 'v'))

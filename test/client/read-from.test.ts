@@ -15,7 +15,7 @@ function replica(node: FakeNode, pingMs = 0): Handler {
   }
 }
 
-/** n1 leads. The client learns of the learner n4 from the other nodes. */
+/** n1 is the leader. The client discovers the learner n4 through the other nodes. */
 async function connected(readFrom?: ReadFrom, prepare?: (cluster: FakeCluster) => void, warm?: ReadOptions) {
   const cluster = new FakeCluster()
   const n4 = cluster.add('d:1', 'n4')

@@ -6,7 +6,7 @@ import { FakeCluster, type FakeNode, Outcome } from './support.ts'
 
 const REFUSAL = Object.freeze({ code: status.UNIMPLEMENTED, details: 'HTTP status 404' })
 
-/** Puts a proxy that refuses every call in the place of a node. */
+/** Replaces a node with a proxy that refuses every call. */
 function refuse(node: FakeNode): void {
   node.kill()
   node.accept = (listener: MessageListener) => {
@@ -18,7 +18,7 @@ function refuse(node: FakeNode): void {
   }
 }
 
-/** A client that has been served at its only address, and knows those of two other nodes. */
+/** A client that has been served at its only endpoint, and knows the addresses of two other nodes. */
 async function servedClient(cluster: FakeCluster) {
   for (const node of cluster.members) node.knownMembers = ['b:1', 'c:1']
   const client = cluster.client({ endpoints: ['a:1'], timeoutMs: 60_000 })
@@ -60,7 +60,7 @@ describe('refusals', () => {
     const first = new Outcome(client.put('k', '2'))
     await cluster.clock.advance(20_000)
     assert.match(String(first.error), /HTTP status 404/)
-    // The other nodes are back. The proxy still refuses, and answers before they do.
+    // The other nodes are back. The proxy still refuses, and responds before they do.
     cluster.n2.up = cluster.n3.up = true
     cluster.elect(cluster.n2, 2)
     const second = new Outcome(client.put('k', '3'))
@@ -116,7 +116,7 @@ describe('refusals', () => {
     const first = new Outcome(client.put('k', '2', { timeoutMs: 1000 }))
     await cluster.clock.advance(3_600_000)
     assert.match(String(first.error), /^UnavailableError: .*HTTP status 404/)
-    // The proxy starts anew once more.
+    // The proxy restarts again.
     const second = new Outcome(client.put('k', '3'))
     await cluster.clock.advance(100)
     cluster.n1.up = true

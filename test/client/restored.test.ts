@@ -13,7 +13,7 @@ import { FakeCluster, Outcome, result, warmCluster } from './support.ts'
 
 const OLD = Buffer.from('cluster')
 
-/** Another cluster takes the place of one, at the same addresses. */
+/** Replaces a cluster with another one at the same addresses. */
 function replace(old: FakeCluster, name: string, ...ancestors: Buffer[]): FakeCluster {
   const next = new FakeCluster(old.clock)
   for (const node of next.members) Object.assign(node, { clusterId: Buffer.from(name), ancestors })
@@ -22,7 +22,7 @@ function replace(old: FakeCluster, name: string, ...ancestors: Buffer[]): FakeCl
   return next
 }
 
-/** Lets time pass, in which each node that is there says at the beginning of a watch to which cluster it belongs. */
+/** Advances time while each running node reports its cluster at the start of a watch. */
 async function serveWatches(cluster: FakeCluster, milliseconds: number): Promise<void> {
   for (let seen = 0, passed = 0; passed < milliseconds; passed += 5) {
     for (; seen < cluster.watches.length; seen++) {
@@ -112,7 +112,7 @@ describe('a client whose cluster is restored', () => {
     n1.handler = () => undefined
     const sent = new Outcome(client.put('sent', 'old'))
     await clock.advance(20)
-    // The stream to the old leader is still there, although others reach the new cluster at its address.
+    // The stream to the old leader is still open, although new connections to its address reach the new cluster.
     const next = new FakeCluster(clock)
     Object.assign(next.n1, { clusterId: Buffer.from('restored'), ancestors: [OLD] })
     cluster.nodes.set('a:1', next.n1)
@@ -162,7 +162,7 @@ describe('a client whose cluster is restored', () => {
     await clock.advance(50)
     assert.ok(n2.openStreams > 0 && n3.openStreams > 0)
     const next = replace(cluster, 'restored', OLD)
-    // One of the old nodes is still there.
+    // One of the old nodes is still running.
     n3.up = true
     cluster.nodes.set('c:1', n3)
     n3.frames.length = 0

@@ -36,7 +36,7 @@ describe('following the leader', () => {
 
   it("prefers a configured endpoint known for the leader's ID over the advertised address", async () => {
     const { cluster, clock, client, n2 } = await warmCluster()
-    // The client gets to know n2 behind b:1.
+    // The client learns that n2 is at b:1.
     cluster.elect(n2, 2)
     void client.put('a', '')
     await clock.advance(20)
@@ -147,7 +147,7 @@ describe('following the leader', () => {
   it("ignores a deposed leader while it knows of a newer term", async () => {
     const cluster = new FakeCluster()
     const { n1, n2, n3 } = cluster
-    // n1 knows that n3 leads term 5, which cannot be reached by its address; n2 still takes itself for the leader.
+    // n1 knows that n3 leads term 5, but n3's address is unreachable. n2 still considers itself the leader.
     n1.leader = { id: 'n3', clientAddress: 'inside:1', term: 5 }
     n2.leader = { id: 'n2', clientAddress: 'b:1', term: 4 }
     n3.leader = { id: 'n3', clientAddress: 'inside:1', term: 5 }

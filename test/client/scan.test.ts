@@ -6,7 +6,7 @@ import type { RangeQuery } from '../../src/wire/range.ts'
 import { Replica } from '../kv/support.ts'
 import { error, FakeCluster, Outcome } from './support.ts'
 
-/** A cluster whose node reads ranges of a real state machine, and the pages that it was asked for. */
+/** A cluster whose node reads ranges from a real state machine, and the pages requested from it. */
 async function clusterWith(keys: readonly string[]) {
   const replica = await Replica.create()
   for (const key of keys) replica.put(key, `value of ${key}`)
@@ -23,7 +23,7 @@ async function clusterWith(keys: readonly string[]) {
   return { cluster, client: cluster.client(), pages, replica }
 }
 
-/** Everything that an iteration gives, with time passing for it. */
+/** Collects all items of an iteration while advancing the clock. */
 async function all<Item>(cluster: FakeCluster, items: AsyncIterable<Item>): Promise<Item[]> {
   const gather = async (): Promise<Item[]> => {
     const found: Item[] = []

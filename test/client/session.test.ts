@@ -69,7 +69,7 @@ describe("a client's session", () => {
     const puts = Array.from({ length: 3000 }, (_, index) => new Outcome(client.put(`k${index}`, '')))
     await clock.advance(20)
     assert.equal(n1.requests.length, 2048)
-    // Others than the first may be answered without making room.
+    // Responses to writes other than the first do not make room.
     const answer = (ids: number[]) =>
       n1.answer(...ids.map((id) => [id, result({ revision: 1, succeeded: true })] as [number, never]))
     const ids = n1.requests.map(({ id }) => id)

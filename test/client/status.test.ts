@@ -73,7 +73,7 @@ describe('status', () => {
   it("shows one cluster, and lists the endpoints that belong to another", async () => {
     const cluster = new FakeCluster()
     const [own, other] = [Buffer.from('own'), Buffer.from('other')]
-    // The nodes of the other cluster have the same ids.
+    // The nodes of the other cluster have the same IDs.
     serving(cluster, 'a:1', 'n1', { clusterId: other, clusterName: 'staging', role: 'leader', term: 99 })
     serving(cluster, 'b:1', 'n2', { clusterId: own, role: 'leader', leader: 'n2' })
     serving(cluster, 'c:1', 'n3', { clusterId: own, leader: 'n2' })

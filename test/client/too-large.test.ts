@@ -5,7 +5,7 @@ import { status } from '../../src/rpc/status.ts'
 import type { ClientRequest } from '../../src/wire/frames.ts'
 import { Outcome, warmCluster } from './support.ts'
 
-/** What somebody on the way takes, in bytes: an older node, or a proxy. */
+/** The size limit of an intermediary, such as an older node or a proxy, in bytes. */
 const LIMIT = 50_000
 
 function sizeOf({ body }: ClientRequest): number {
@@ -13,7 +13,7 @@ function sizeOf({ body }: ClientRequest): number {
   return body.type === 'read' ? body.keys.reduce((sum, key) => sum + key.length, 0) : 0
 }
 
-/** A cluster whose leader breaks every stream on which a request above the limit comes. */
+/** A cluster whose leader breaks any stream that carries a request above the limit. */
 async function narrowCluster() {
   const warm = await warmCluster()
   const { n1 } = warm
@@ -41,7 +41,7 @@ describe("a message that is too large for an intermediary", () => {
     const after = new Outcome(client.put('after', 'v'))
     await clock.advance(10)
     assert.ok(after.value)
-    // What the store applied, it applied once: the repetitions came under the same numbers.
+    // Each write was applied at most once, because retries used the same sequence numbers.
     assert.equal(new Set(cluster.store.applied).size, cluster.store.applied.length)
   })
 

@@ -27,7 +27,7 @@ async function clusterWith(pairs: Record<string, string>) {
     return { type: 'result', result }
   }
   const client = cluster.client()
-  /** What a call comes to, with time passing for it. */
+  /** Awaits a call while advancing the clock. */
   const ended = async <Value>(call: (client: BalsaClient) => Promise<Value>): Promise<Value> => {
     const outcome = new Outcome(call(client))
     await cluster.clock.advance(500)

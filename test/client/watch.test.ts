@@ -10,17 +10,17 @@ function put(key: string, revision: number): WatchEvent {
   return { entry: { key: Buffer.from(key), value: Buffer.from('v'), ...numbers }, previous: undefined }
 }
 
-/** Sends news on the newest stream of a watch. */
+/** Sends events on the newest watch stream. */
 function tell(cluster: FakeCluster, revision: number, ...events: WatchEvent[]): void {
   cluster.watches.at(-1)!.listener.message(watchResponse.encode({ revision, events, error: undefined }))
 }
 
-/** The revision from which the newest stream was asked to begin. */
+/** The start revision requested by the newest stream. */
 function asked(cluster: FakeCluster): number {
   return watchRequest.decode(cluster.watches.at(-1)!.sent[0]!).revision
 }
 
-/** Gathers what a watch delivers, such as `2 a`. */
+/** Collects what a watch delivers, such as `2 a`. */
 function gather(watch: Watch): { readonly got: string[]; readonly end: Outcome<void> } {
   const got: string[] = []
   const end = new Outcome(

@@ -52,7 +52,7 @@ describe('locks and elections in a cluster of three processes', () => {
     await second
     const chief = await one.leaderOf('chief')
     assert.equal(chief?.text(), 'one', 'who gives up lets nobody pass')
-    // Whoever deletes the key takes the place away.
+    // Deleting the key removes its holder from the queue.
     await two.delete(chief.key)
     await cluster.until('the first knows', () => first.signal.aborted || undefined)
     const next = await third

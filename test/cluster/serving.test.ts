@@ -145,7 +145,10 @@ describe('a cluster of three processes', () => {
     }
   })
 
-  /** A status while nothing was applied: the stamps of cluster time, which is a part of the state, go on after a put. */
+  /**
+   * A status taken while nothing was applied. Cluster time is part of the state, and its timestamps continue after a
+   * put.
+   */
   async function statusAtRest() {
     for (let times = 0; times < 5; times++) {
       const hash = await cluster.converged()

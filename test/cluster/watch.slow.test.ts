@@ -9,7 +9,7 @@ describe('watches in a cluster of three processes', () => {
     const client = cluster.client()
     const watches: Watch[] = []
     const got = Array.from({ length: 50 }, (_, i) => {
-      // Each begins at another node.
+      // Each watch starts on a different node.
       const watch = client.watch({ prefix: i % 2 === 0 ? 'k' : 'k1' })
       watches.push(watch)
       const found: string[] = []

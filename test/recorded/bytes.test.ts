@@ -3,7 +3,9 @@ import { readFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
 import { EXAMPLES } from './examples.ts'
 
-/** Lines of a name and hexadecimal bytes. Add lines, but never change one: released versions write and read such bytes. */
+/**
+ * Each line has a name and hex bytes. Add lines, but never change one: released versions read and write these bytes.
+ */
 const RECORDED = new Map(
   readFileSync(new URL('bytes.txt', import.meta.url), 'utf8')
     .trimEnd()

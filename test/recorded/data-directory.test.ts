@@ -8,7 +8,7 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 import { recorded, unpackDirectory } from './recording.ts'
 import { putOnce, withNode } from './small-cluster.ts'
 
-// If this fails, this version cannot go on with the data of an earlier one of the same format.
+// If this fails, this version cannot use the data of an earlier version with the same format.
 describe("the recorded data directory for this format", () => {
   it("is intact, and a node started on it has all the data and keeps working", async () => {
     const parent = temporaryFolder()

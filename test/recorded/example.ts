@@ -6,11 +6,11 @@ export interface Example {
   readonly name: string
   readonly encode: () => Uint8Array
   readonly decode: (bytes: Uint8Array) => unknown
-  /** Decodes the bytes, and encodes what it finds. */
+  /** Decodes the bytes and re-encodes the result. */
   readonly repeat: (bytes: Uint8Array) => Uint8Array
 }
 
-/** Makes an example of a codec. */
+/** Creates an example for a codec. */
 export function example<Given, Found extends Given>(
   name: string,
   { encode, decode }: { encode: (value: Given) => Uint8Array; decode: (bytes: Uint8Array) => Found },

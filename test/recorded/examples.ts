@@ -44,7 +44,7 @@ import { NO_MIRRORING } from '../../src/wire/mirroring.ts'
 
 const { Backup, StateDigests } = clusterMethods()
 
-/** The codec of the answers of a method that grpc-js serves. */
+/** The response codec of a method served by grpc-js. */
 function answerOf<Answer>({ responseSerialize, responseDeserialize }: MethodDefinition<object, Answer>) {
   return { encode: responseSerialize, decode: (bytes: Uint8Array) => responseDeserialize(bytes as Buffer) }
 }
@@ -132,12 +132,12 @@ const MESSAGES: readonly Message[] = [
   { type: 'heartbeatReply', ...envelope, readContext: 5, lowSpaceBytes: 1000 },
   { type: 'timeoutNow', ...envelope },
 ]
-/** Messages with which a leader gets a lease, and its followers promise it. */
+/** Messages with which a leader requests a lease and its followers grant it. */
 const LEASE_MESSAGES: readonly Message[] = [
   { type: 'heartbeat', ...envelope, leaderCommit: 300, readContext: 5, leaseFrom: 1000 },
   { type: 'heartbeatReply', ...envelope, readContext: 5, leaseUntil: 1882 },
 ]
-/** As large as a node makes it. */
+/** The largest value that a node generates. */
 const context = 2 ** 52 - 1
 const READ_MESSAGES: readonly Message[] = [
   { type: 'readIndex', ...envelope, context },

@@ -16,7 +16,7 @@ export const ROOT = { user: 'root', password: 'recorded' }
 const SOURCE_PORT = 32_767
 export const SOURCE_ADDRESS = `127.0.0.1:${SOURCE_PORT}`
 
-/** A cluster of one node, n1, in a process of its own. */
+/** A single-node cluster (n1) in its own process. */
 export interface Node {
   readonly port: number
   readonly client: BalsaClient

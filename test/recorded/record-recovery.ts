@@ -63,7 +63,10 @@ async function addLeasedKey({ client, port }: Node, key: string): Promise<void> 
   await client.put(key, 'leased', { leaseId: await grantLease({ clientAddress: `127.0.0.1:${port}` }) })
 }
 
-/** An archive and a backup of the same moment, and the data directory after more changes that the bucket refused. */
+/**
+ * Records an archive and a backup of the same revision, and the data directory after further changes that the bucket
+ * rejected.
+ */
 async function recordArchive(): Promise<void> {
   await using release = install()
   const [data, backup] = [temporaryFolder(), join(temporaryFolder(), 'backup')]

@@ -9,13 +9,14 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 import { addRecording, packDirectory, type Answers, type RecordedEntry } from './recording.ts'
 import { grantLease, openSession, putOnce } from './small-cluster.ts'
 
-// Records what a release leaves on disk, for `releases.test.ts`: the data directories of three nodes after `kill -9`, a backup,
-// and what the release answers about every revision. Do so once for the last release with a format, and commit what it makes:
+// Records what a release leaves on disk, for `releases.test.ts`: the data directories of three nodes after `kill -9`,
+// a backup, and the release's responses for every revision. Run it once for the last release of each format, and
+// commit the output:
 //
 //     git worktree add ../old RELEASE && (cd ../old && npm ci && npm run build)
 //     node --import ./scripts/lib/erase-types.mjs test/recorded/record-release.ts ../old FORMAT
 //
-// FORMAT is the version of its data directories. It replaces nothing.
+// FORMAT is the release's data directory version. Existing recordings are never overwritten.
 
 const [folder = '', format = NaN] = process.argv
   .slice(2)
@@ -25,10 +26,10 @@ const program = resolve(folder, 'dist/cli/main.js')
 const library = (await import(pathToFileURL(resolve(folder, 'dist/index.js')).href)) as typeof Balsa
 
 const IDS = ['n1', 'n2', 'n3']
-/** With this, everything stays in the logs. */
+/** These flags keep everything in the logs. */
 const NO_CHECKPOINTS = ['--checkpoint-interval-ms', '3600000', '--compare-states-ms', '3600000']
 
-/** Three nodes of the release, in processes of their own. */
+/** Three nodes of the release, each in its own process. */
 class Cluster {
   readonly #directory: string
   readonly #ports: readonly number[]
@@ -81,7 +82,7 @@ class Cluster {
     }
   }
 
-  /** Opens a session. Its first write is one that a client might repeat. */
+  /** Opens a session and sends a first write that a client might retry. */
   async useSession(client: Balsa.BalsaClient, key: string): Promise<Answers['sessions'][number]> {
     const leader = await leaderOf(client)
     const session = await openSession(leader)
@@ -145,7 +146,7 @@ async function fill(client: Balsa.BalsaClient): Promise<void> {
   await client.put('back', 'for good')
 }
 
-/** What only later formats have. */
+/** Writes data that only later formats support. */
 async function fillMore(client: Balsa.BalsaClient): Promise<void> {
   if (format < 3) return
   await client.put('leased', 'for a day', { leaseId: await grantLease(await leaderOf(client)) })
@@ -180,7 +181,10 @@ function record(name: string, directory: string, answers: Answers): void {
   addRecording(format, `${name}-answers.json`, JSON.stringify(answers))
 }
 
-/** A cluster with something of everything. The last writes are in no checkpoint, and the log of one node lacks most of them. */
+/**
+ * Records a cluster with every kind of data. The last writes are not checkpointed, and one node's log lacks most of
+ * them.
+ */
 async function recordCluster(directory: string, backup: string): Promise<void> {
   const cluster = await Cluster.start(directory, [])
   const before = await cluster.use(async (client) => {

@@ -5,15 +5,15 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 import { addRecording, packDirectory } from './recording.ts'
 import { fill } from './small-cluster.ts'
 
-// Records a data directory and a backup of the present format, for `data-directory.test.ts`:
+// Records a data directory and a backup in the current format, for `data-directory.test.ts`:
 //
 //     node --import ./scripts/lib/erase-types.mjs test/recorded/record.ts
 //
-// Run it once when a format is new, and commit what it makes. It replaces nothing.
+// Run it once for each new format, and commit the output. Existing recordings are never overwritten.
 
 const parent = temporaryFolder()
 await fill(join(parent, 'n1'), async ({ clientAddress }) => {
-  // First, because a backup makes a checkpoint of everything. The log is to have entries that the checkpoint lacks.
+  // This comes first because a backup checkpoints everything, and the log must have entries beyond the checkpoint.
   addRecording(FORMAT_VERSION, 'data.json', packDirectory(join(parent, 'n1')))
   const { exitCode, bytes, errors } = await balsa('backup', '-', '--endpoints', clientAddress)
   if (exitCode !== 0) throw new Error(errors)

@@ -3,29 +3,31 @@ import { dirname, join } from 'node:path'
 import { gunzipSync, gzipSync } from 'node:zlib'
 
 /**
- * What versions of Balsa have left on disk, by the format of their data directories. Recordings of a released format never
- * change, because there are directories like them.
+ * Reads data that earlier versions of Balsa left on disk, by data directory format. Recordings of a released format
+ * never change, because such directories exist in production.
  *
- * Format 2 had the present of each key and its history in separate rows. It is from clusters of one node named "old":
+ * Format 2 stored each key's current value and its history in separate rows. These come from single-node clusters
+ * named "old":
  *
- * - `backup.gz`: `key/0` to `key/29` were put, then `key/0` to `key/9` again, `key/0` a third time, `large` with 70,000
- *   bytes, and `empty`; then `key/25` to `key/29` were deleted, and `key/29` was put again. The history was not compacted.
- *   One session is open.
+ * - `backup.gz`: `key/0` to `key/29` were put, then `key/0` to `key/9` again, `key/0` a third time, `large` with
+ *   70,000 bytes, and `empty`; then `key/25` to `key/29` were deleted, and `key/29` was put again. The history was
+ *   not compacted. One session is open.
  * - `empty-backup.gz`: a backup of a cluster without any writes.
- * - `data.json.gz`: the files of a data directory, in base64, with one key.
+ * - `data.json.gz`: the files of a data directory with one key, in base64.
  *
- * Format 3 was made by `record.ts`, which says what it holds.
+ * Format 3 was recorded by `record.ts`, which describes its contents.
  *
- * `cluster*.gz` and `young*.gz` are of the last release with that format, made by `record-release.ts`: format 2 by commit
- * 07741d4, format 3 by commit 6a6adbf.
+ * `cluster*.gz` and `young*.gz` come from the last release of each format, recorded by `record-release.ts`: format 2
+ * from commit 07741d4, format 3 from commit 6a6adbf.
  *
- * A commit in place of a format names the archives, backups and standbys of that release, made by `record-recovery.ts`.
+ * A commit in place of a format selects that release's archives, backups and standbys, recorded by
+ * `record-recovery.ts`.
  */
 export function recorded(format: number | string, name: string): Buffer {
   return gunzipSync(readFileSync(pathOf(format, name)))
 }
 
-/** Adds a recording. Fails if there is one already. */
+/** Adds a recording. Fails if it already exists. */
 export function addRecording(format: number | string, name: string, content: string | Buffer): void {
   mkdirSync(dirname(pathOf(format, name)), { recursive: true })
   writeFileSync(pathOf(format, name), gzipSync(content, { level: 9 }), { flag: 'wx' })
@@ -36,24 +38,24 @@ function pathOf(format: number | string, name: string): string {
   return join(import.meta.dirname, folder, `${name}.gz`)
 }
 
-/** What a key was: its value (the SHA-256 of a long one), createRevision, modRevision and version. Null if it did not exist. */
+/** A key's value (its SHA-256 if long), createRevision, modRevision and version. Null if the key did not exist. */
 export type RecordedEntry = readonly [value: string, create: number, mod: number, version: number] | null
 
-/** What a release answered about the cluster that it left. */
+/** What a release reported about the recorded cluster. */
 export interface Answers {
   readonly revision: number
   readonly compactedRevision: number
   /** The revision of the backup. */
   readonly backupRevision: number
-  /** Sessions with one write each, and the revisions of those. */
+  /** Sessions with one write each, and the revisions of those writes. */
   readonly sessions: readonly { readonly session: number; readonly key: string; readonly revision: number }[]
   /** In base64. */
   readonly keys: readonly string[]
-  /** All keys as they were at each revision from the compaction on. */
+  /** All keys at each revision since the compaction. */
   readonly history: readonly (readonly RecordedEntry[])[]
 }
 
-/** The files of a directory as text. Leaves out those that LevelDB writes only for people, and its lock. */
+/** Serializes a directory's files as text. Omits LevelDB's informational logs and its lock file. */
 export function packDirectory(directory: string): string {
   const names = readdirSync(directory, { recursive: true, encoding: 'utf8' }).filter(
     (name) => statSync(join(directory, name)).isFile() && !/(^|\/)(LOCK|LOG|LOG\.old)$/.test(name),
@@ -62,7 +64,10 @@ export function packDirectory(directory: string): string {
   return JSON.stringify(Object.fromEntries(files), undefined, 1)
 }
 
-/** Makes the recorded data directory of a format, whose node is n1; `cluster` and `young` hold those of n1, n2 and n3. */
+/**
+ * Unpacks the recorded data directory of a format, for node n1. `cluster` and `young` hold directories for n1, n2 and
+ * n3.
+ */
 export function unpackDirectory(format: number | string, directory: string, name = 'data'): void {
   const files = JSON.parse(recorded(format, `${name}.json`).toString()) as Record<string, string>
   for (const [file, content] of Object.entries(files)) {

@@ -32,7 +32,7 @@ function directoryOf(name: string): string {
   return directory
 }
 
-/** Restores a cluster of one node, and reads all of it. */
+/** Restores a single-node cluster and reads all of its contents. */
 async function restored(build: Installation, args: string[], login?: typeof ROOT): Promise<Contents> {
   const data = temporaryFolder()
   await build.balsa(
@@ -57,7 +57,8 @@ function lastRevisionOf({ keys }: Contents): string {
   return String(keys.find(([key]) => key === 'round')![3])
 }
 
-// `record-recovery.ts` says what each recording holds. If one of these fails, this version cannot continue after that release.
+// `record-recovery.ts` describes each recording. If one of these tests fails, this version cannot take over from that
+// release.
 describe(`the archives, backups and standbys of release ${RELEASE}`, () => {
   it('verifies and restores a backup', async () => {
     await using build = install()

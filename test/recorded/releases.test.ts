@@ -26,7 +26,7 @@ function recordedEntry(entry: Entry | undefined): RecordedEntry {
   return [shown, entry.createRevision, entry.modRevision, entry.version]
 }
 
-/** Compares every revision up to one with what the release answered. */
+/** Compares every revision up to `upTo` with the release's recorded responses. */
 async function compare(client: BalsaClient, answers: Answers, upTo = answers.revision): Promise<void> {
   const keys = answers.keys.map((key) => Buffer.from(key, 'base64'))
   const first = Math.max(1, answers.compactedRevision)
@@ -40,7 +40,7 @@ async function compare(client: BalsaClient, answers: Answers, upTo = answers.rev
     })
 }
 
-/** What only later formats have. */
+/** Checks data that only later formats support. */
 async function compareMore(client: BalsaClient): Promise<void> {
   assert.match(`${(await client.get('leased'))?.lease}`, /^[1-9]/)
   assert.deepEqual(
@@ -53,7 +53,7 @@ async function compareMore(client: BalsaClient): Promise<void> {
   )
 }
 
-/** All nodes have applied the same, and have the same state. */
+/** Checks that all nodes have applied the same entries and have the same state. */
 async function agree(client: BalsaClient): Promise<void> {
   await until('the nodes to get to the same state', async () => {
     const { nodes } = await client.status()
@@ -69,7 +69,7 @@ async function agree(client: BalsaClient): Promise<void> {
   })
 }
 
-// If one of these fails, this version cannot go on with the data of an earlier release.
+// If one of these fails, this version cannot use the data of an earlier release.
 for (const format of [2, 3]) {
   describe(`data from the last release with directory format ${format}`, () => {
     for (const name of ['cluster', 'young'] as const) {

@@ -10,7 +10,7 @@ export const rights = new Rights({
   roles: [{ name: 'reader', permissions: [permission] }],
 })
 
-/** A change of them. */
+/** A change to the users and roles. */
 export const grantPermission: Operation = {
   ...{ type: 'rights', action: 'grantPermission', user: '', role: 'reader', password: Buffer.alloc(0) },
   permission,

@@ -31,7 +31,7 @@ const RECORDS: RevisionRecord[] = [
   { revision: 8, changes: [deletion], offset: 1, endedLeases: [9n] },
 ].map((record) => ({ ...EMPTY_RECORD, ...record }))
 
-/** The clone makes plain arrays of buffers. */
+/** Cloning turns buffers into plain arrays. */
 async function decoded(bytes: Buffer, span = SPAN): Promise<RevisionRecord[]> {
   const records: RevisionRecord[] = []
   for await (const record of decodeSegment(bytes, span, NAME)) records.push(record)

@@ -20,7 +20,7 @@ export async function withNode<T>(
   const node = await startMember({ id: 'n1', dir: directory, peers, clusterName: 'recorded' })
   const client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 20_000 })
   try {
-    // The client waits until the node leads. Plain calls do not.
+    // The client waits until the node becomes leader. Raw calls do not.
     await client.get('city')
     return await use(client, node)
   } finally {
@@ -29,7 +29,7 @@ export async function withNode<T>(
   }
 }
 
-/** Where to call a node. */
+/** The address of the node to call. */
 export type Callee = Pick<RunningNode, 'clientAddress'>
 
 /** Opens a session, which stays open when the client is closed. */
@@ -38,13 +38,13 @@ export async function openSession(node: Callee): Promise<number> {
     .session
 }
 
-/** Grants a lease that nobody revokes. */
+/** Grants a lease that is never revoked. */
 export async function grantLease(node: Callee): Promise<string> {
   const command = { ...NO_SESSION, operation: { type: 'grantLease', lease: 0n, ttlMs: DAY_MS } } as const
   return `${(await call(node, kvMethods.GrantLease, grantLeaseRequest, grantLeaseResponse, command)).lease}`
 }
 
-/** Makes a call as any gRPC client may. */
+/** Makes a call as a generic gRPC client would. */
 function call<Request, Response>(
   { clientAddress }: Callee,
   { path }: BytesMethod,
@@ -64,7 +64,7 @@ export async function putOnce(node: Callee, session: number, name = 'once'): Pro
   return (await call(node, kvMethods.Put, putRequest, putResponse, command)).revision
 }
 
-/** Fills an empty directory in three terms. Calls `ended` when it is as `kill -9` would leave it. */
+/** Fills an empty directory over three terms. Calls `ended` when the directory is as `kill -9` would leave it. */
 export async function fill(directory: string, ended: (node: RunningNode) => Promise<void>): Promise<void> {
   await withNode(directory, async (client) => {
     for (const city of ['London', 'Paris', 'Rome']) await client.put('city', city)

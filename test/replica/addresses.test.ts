@@ -6,7 +6,7 @@ import { PeerAddresses } from '../../src/replica/peers/addresses.ts'
 
 const CALLER = { starts: [], inMajority: false, isNew: false, features: [], featureLevel: 0 }
 
-/** The node n1, started at `own`; `before` is what it remembers of earlier starts. */
+/** Node n1, started at `own`. `before` is what it remembers from earlier starts. */
 class Fixture {
   readonly members: Members
   readonly memory: { address: string | undefined; remember: (address: string) => Promise<void> }

@@ -16,7 +16,7 @@ function entries(count: number): readonly LogEntry[] {
   )
 }
 
-/** From now on it takes so many milliseconds to apply an entry. `first` runs when the first one is applied. */
+/** Makes each entry take `milliseconds` to apply. `first` runs when the first entry is applied. */
 function slow({ machine, clock }: Driven, milliseconds: number, first = (): void => {}): void {
   const apply = machine.applyPart.bind(machine)
   let count = 0
@@ -80,7 +80,7 @@ describe("applying entries", () => {
     } as const
     let received: Promise<boolean> | undefined
     slow(driven, 30, () => {
-      // In between: the first entry is applied, and the others are waiting for their turn.
+      // At this point the first entry is applied and the others are still waiting.
       queueMicrotask(() => {
         received = driven.driver.receiveSnapshot(snapshot)
       })

@@ -13,7 +13,7 @@ import { mirroringChange } from '../../src/wire/mirroring.ts'
 import type { RightsChange } from '../../src/wire/rights.ts'
 import { bytes, put, refusal, Replica, succeeded } from '../kv/support.ts'
 
-/** Whatever nobody may read in the log. As the hash of a password it has the form of one. */
+/** Text that must never appear in the log. `HASH` embeds it in a well-formed password hash. */
 const SECRET = 'geheimnis'
 const HASH = Buffer.concat([Buffer.of(14, 8), bytes(SECRET.padEnd(48, SECRET))])
 
@@ -69,12 +69,12 @@ async function auditedReplica() {
   const replica = await Replica.create()
   const logger = pino({ level: 'silent', base: null, timestamp: false }, { write: (line) => text.push(line) })
   audited(replica.machine, logger)
-  /** Applies an operation that a user asks for. */
+  /** Applies an operation on behalf of a user. */
   const ask = (operation: Operation, user?: string, session = 0, sequence = 0) => {
     const command = { session, sequence, firstUnacked: session === 0 ? 0 : 1, operation }
     return replica.apply(EntryKind.Command, withUser(encodeCommand(command), user))
   }
-  /** The lines since the last call, without what all have in common. */
+  /** Returns the lines since the last call, without their common fields. */
   const lines = (): Record<string, unknown>[] =>
     text.splice(0).map((line) => {
       const { audit, level, ...rest } = JSON.parse(line) as Record<string, unknown>
@@ -92,7 +92,7 @@ describe('the audit log', () => {
       const before = text.length
       succeeded(ask(operation, 'root'))
       assert.equal(text.length, before + 1, `a line for ${operation.type}`)
-      // Now that rights are checked, somebody else is refused. A refusal could quote what was asked for.
+      // With access control on, another user is refused. The error might quote the request.
       if (replica.machine.rights.enabled) refusal(ask(operation, 'eve'))
     }
     for (const operation of Object.values(OPERATIONS).flat()) {
@@ -101,7 +101,7 @@ describe('the audit log', () => {
     }
     const all = text.join('')
     const encodings = ['utf8', 'hex', 'base64'] as const
-    // In base64, a part of the text begins at one of three places.
+    // In base64, a substring can have one of three alignments.
     const parts = [0, 1, 2].flatMap((skipped) =>
       encodings.map((encoding) =>
         bytes(SECRET)
@@ -137,7 +137,7 @@ describe('the audit log', () => {
       ...{ index: 1, revision: 2, user: 'ann', operation: 'putMany', msg: 'changed' },
       ...{ keys: ['t/1', 't/2', 'u'], keyCount: 3 },
     })
-    // The keys that were there, and not the range that was to be deleted.
+    // The keys that existed, not the requested range.
     assert.deepEqual(transaction, {
       ...{ index: 2, revision: 3, operation: 'transaction', msg: 'changed' },
       ...{ keys: ['t/1', 't/2', 'w'], keyCount: 3 },
@@ -190,7 +190,7 @@ describe('the audit log', () => {
         ['put', '7'],
       ],
     )
-    // A lease that is gone is passed over, and so is one that was granted later.
+    // A lease that no longer exists is skipped, as is one that was granted later.
     replica.apply(EntryKind.Expiry, encodeExpiry({ decidedAt: 2, leases: [7n, 8n] }))
     replica.apply(EntryKind.Expiry, encodeExpiry({ decidedAt: 2, leases: [7n] }))
     const contacts = new Map([['n1', { incarnation: 1, peerAddress: 'a:1', clientAddress: 'a:2' }]])
@@ -204,7 +204,7 @@ describe('the audit log', () => {
         ...{ ...place, index: 5, operation: 'members' },
         ...{ voters: ['n1'], outgoing: [], learners: ['n2'], addresses: { n1: 'a:1' } },
       },
-      // Only its own key: those that went with the lease are not told again.
+      // Only its own key: the keys deleted with the lease are not reported again.
       { ...place, index: 6, revision: 4, operation: 'put', keys: ['later'], keyCount: 1 },
     ])
   })

@@ -9,7 +9,7 @@ import { MemoryStateStore } from '../../src/storage/memory-stores.ts'
 import { verifySnapshot } from '../../src/storage/snapshot/builder.ts'
 import { LogMaker, put } from '../kv/support.ts'
 
-/** A store whose writes end when they are told to. */
+/** A store whose writes complete when the test says so. */
 class GatedStore extends MemoryStateStore {
   readonly waiting: { done(): void; fail(error: Error): void }[] = []
 
@@ -29,7 +29,7 @@ async function setUp() {
   return { store, checkpointer, apply: (key: string) => machine.apply(log.command(put(key, '1'))) }
 }
 
-/** Everything that is due has happened. */
+/** Resolves once all pending work has run. */
 const settled = () => new Promise<void>((resolve) => setImmediate(resolve))
 
 describe('a checkpoint up to an entry', () => {
@@ -167,7 +167,10 @@ describe("the space used by deleted rows", () => {
 })
 
 describe("checkpoints on nodes that apply the same entries", () => {
-  /** After which of `writes` equal puts, `everyMs` apart, a node with this head start wrote a checkpoint. */
+  /**
+   * Makes `writes` equal puts, `everyMs` apart, and returns those after which a node with this head start
+   * checkpointed.
+   */
   async function rhythm(headStart: number, writes: number, everyMs: number): Promise<number[]> {
     const store = new MemoryStateStore()
     await store.open()

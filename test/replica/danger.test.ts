@@ -4,7 +4,7 @@ import { configurationOf } from '../../src/raft/configuration.ts'
 import type { NodeId } from '../../src/raft/types.ts'
 import { dangerOf, type Standing } from '../../src/replica/member-changes.ts'
 
-/** All members are connected and up to date, but for those that are named. */
+/** All members are connected and up to date, except those in `others`. */
 function standing(others: Readonly<Record<NodeId, Partial<Standing>>> = {}): (id: NodeId) => Standing {
   return (id) => ({ connected: true, entriesBehind: 0, ...others[id] })
 }

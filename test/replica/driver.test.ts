@@ -37,7 +37,10 @@ describe('the followers', () => {
   })
 
   describe('during a burst of writes', () => {
-    /** A leader after a burst. `commit` makes one more write, and resolves to whether n2 was told of its commit at once. */
+    /**
+     * A leader after a burst. `commit` makes one more write, and resolves to whether n2 was notified of its commit
+     * immediately.
+     */
     async function inBurst() {
       const driven = await Driven.leading(THREE)
       const { term } = driven.driver.status
@@ -111,7 +114,7 @@ describe("the core's clock", () => {
     await driven.receive(heartbeat)
     await driven.clock.advance(TICK_MS / 2)
     for (let i = 0; i < 3; i++) {
-      // Time passes in which nothing happens here. Then the leader is heard, and never again.
+      // Time passes while the node is idle. Then the leader sends one last message.
       driven.clock.spend(4 * TICK_MS)
       await driven.receive(heartbeat)
     }

@@ -18,7 +18,7 @@ import { Driven, RecordedRead } from './support/driven.ts'
 const NO_CONFLICT = { conflictIndex: 0, conflictTerm: 0 }
 const THREE = ['n1', 'n2', 'n3']
 
-/** What a client hears, in order. */
+/** Records what a client receives, in order. */
 class Client {
   user: string | undefined = undefined
   readonly heard: string[] = []
@@ -174,7 +174,7 @@ describe('a leader', () => {
     driven.driver.write({ request: client.request(0), kind: EntryKind.Session, data })
     await driven.clock.settle()
     const { session } = client
-    // The password of bob has changed meanwhile.
+    // Bob's password has changed in the meantime.
     client.user = ''
     const fast = fastPut(session, 1, 'a')
     const command = { ...client.write(1, session, 'a'), data: withUser(fast.data, ''), fast }

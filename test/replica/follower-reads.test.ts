@@ -18,7 +18,7 @@ async function following(): Promise<Driven> {
   return driven
 }
 
-/** The leader replies to the only message that it is sent, a request for a read index. */
+/** Has the leader reply to the only message sent to it, a read index request. */
 async function replyWith(driven: Driven, index: number): Promise<void> {
   await driven.clock.settle()
   const [request, ...others] = driven.takeSent()

@@ -5,7 +5,10 @@ import type { Peer } from '../../src/transport/transport.ts'
 import { ELECTION_MS, Fixture, n2, PROMISE, REPLY } from './support/peers-of-n1.ts'
 
 describe('a node with an empty disk', () => {
-  /** n1 is new, and has met these. Returns whether it takes part. @param logBatch what n2 says then; 0 if it takes no part */
+  /**
+   * Returns whether a new node n1 participates after meeting these peers.
+   * @param logBatch what n2 reports afterward; 0 if it is not participating
+   */
   async function takesPart(others: readonly Pick<Peer, 'id' | 'isNew'>[], logBatch = 0): Promise<boolean> {
     const fixture = new Fixture()
     fixture.isNew = true

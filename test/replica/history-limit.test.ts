@@ -6,7 +6,7 @@ import { HistoryLimit } from '../../src/replica/state/history-limit.ts'
 const MIB = 1024 * 1024
 const GIB = 1024 * MIB
 
-/** The limit with these settings on nodes with such disks, and the warnings that it has written. */
+/** Returns the limit for these settings and disk sizes, and the warnings that it logs. */
 function limitOf(flags: Record<string, string>, ...disks: number[]) {
   const warnings: string[] = []
   const logger = { warn: (_fields: unknown, message?: string): void => void warnings.push(message ?? '') }

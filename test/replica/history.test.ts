@@ -17,7 +17,7 @@ import { Driven, RecordedWrite } from './support/driven.ts'
 
 const STOPPING = { ...tooBusy(), code: 'UNAVAILABLE' } as const
 
-/** A read of the past that takes so many pieces. */
+/** A historical read that takes a given number of slices. */
 class SlowRead implements PastRead {
   readonly #outcome: readonly [] | ErrorDetail | Error
   pieces = 0
@@ -36,7 +36,7 @@ class SlowRead implements PastRead {
   }
 }
 
-/** A read at revision 7, and what became of it. */
+/** A read at revision 7, and its outcome. */
 class Call implements PendingRead {
   readonly body = { keys: [], revision: 7, consistency: 'linearizable' } as const
   readonly answers: (number | ErrorDetail)[] = []

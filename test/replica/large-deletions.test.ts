@@ -12,7 +12,7 @@ import { bytes, LogMaker, Replica } from '../kv/support.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { Driven, RecordedRead, RecordedWrite } from './support/driven.ts'
 
-/** In a turn, 1000 keys are deleted. */
+/** Each turn deletes 1000 keys. */
 const KEYS = 5000
 
 function putMany(prefix: string, count = KEYS): Operation {

@@ -12,7 +12,7 @@ const ELECTION_MS = 1000
 const LEADING: RoleStatus = { role: 'leader', term: 3, leader: 'n1' }
 const DEPOSED: RoleStatus = { role: 'follower', term: 4, leader: undefined }
 
-/** n1, one of three, with a core that only notes what it is asked. */
+/** Node n1 of three, with a core that only records its inputs. */
 class Fixture {
   readonly clock = new ManualClock()
   readonly inputs: Input[] = []

@@ -14,14 +14,14 @@ import { ManualClock } from '../support/manual-clock.ts'
 
 const TTL = 5000
 
-/** A leader of one node, whose entries are applied when the test says so. */
+/** The leader of a single-node cluster, whose entries are applied when the test says so. */
 class Leader {
   readonly clock = new ManualClock()
   readonly replica: Replica
   readonly keeper: LeaseKeeper
   status: { role: Role; term: number; leader: undefined } = { role: 'leader', term: 1, leader: undefined }
   readonly answers: (readonly LeaseStatus[] | string)[] = []
-  /** Why the latest refusal was. */
+  /** The reason for the latest refusal. */
   reason = ''
   readonly proposed: PendingWrite[] = []
 
@@ -60,7 +60,7 @@ class Leader {
     this.keeper.answer(call, { leases: [lease].flat(), renew, keys })
   }
 
-  /** Lets time pass, as the driver does. Returns the expiries, each as a function that applies it. */
+  /** Advances time as the driver does. Returns the expiries, each as a function that applies it. */
   pass(ms: number): (() => void)[] {
     const entries = []
     for (let passed = 0; passed < ms; passed += 50) {
@@ -75,7 +75,7 @@ class Leader {
     request?.succeed(succeeded(result))
   }
 
-  /** Begins another term, in which the cluster time is as given. */
+  /** Starts a new term at the given cluster time. */
   reelect(clusterTimeMs: number): void {
     this.status = { ...this.status, term: this.status.term + 1 }
     this.apply({ kind: EntryKind.Time, data: encodeTimeStamp(clusterTimeMs) })
@@ -86,7 +86,7 @@ class Leader {
     return (this.answers.pop() as LeaseStatus[])[0]!.leftMs
   }
 
-  /** The ids of the leases that there are. */
+  /** The IDs of the existing leases. */
   get leases(): bigint[] {
     return [...this.replica.machine.leases.all()].map(({ id }) => id)
   }

@@ -5,7 +5,7 @@ import type { ReadRequest } from '../../src/wire/reads.ts'
 import { WHOLE_RANGE } from '../../src/wire/range.ts'
 import { Driven, IGNORED, RecordedRead } from './support/driven.ts'
 
-/** Reads under the lease. Returns the read and the heartbeats that it gave rise to. */
+/** Performs a lease read. Returns its outcome and the heartbeats that it triggered. */
 async function read(driven: Driven): Promise<{ answered: boolean; sent: Heartbeat[] }> {
   driven.takeSent()
   const call = new RecordedRead('k', undefined, 'lease')
@@ -15,7 +15,7 @@ async function read(driven: Driven): Promise<{ answered: boolean; sent: Heartbea
   return { answered: call.answers.length === 1, sent }
 }
 
-/** n2 promises what the heartbeat asks for: to vote for nobody for 90 ms. */
+/** Has n2 promise what the heartbeat requests: not to vote for 90 ms. */
 async function promise(driven: Driven, { term, readContext, leaseFrom }: Heartbeat): Promise<void> {
   const reply = { type: 'heartbeatReply', from: 'n2', to: 'n1', term, readContext } as const
   await driven.receive({ ...reply, leaseUntil: leaseFrom! + 90 })

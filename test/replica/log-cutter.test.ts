@@ -5,7 +5,7 @@ import { LogCutter, type LogCutterParts } from '../../src/replica/state/log-cutt
 const KEEP_BYTES = 10
 const MiB = 1024 * 1024
 
-/** A log of one byte an entry, and a leader with one follower. */
+/** A log with one byte per entry, and a leader with one follower. */
 class Setting {
   readonly checkpointer = { index: 0 }
   readonly follower = { id: 'n2', matchIndex: 0 }
@@ -38,7 +38,7 @@ class Setting {
     this.cutter = new LogCutter(parts as unknown as LogCutterParts, KEEP_BYTES)
   }
 
-  /** Where it cuts when there is a checkpoint of everything so far. */
+  /** Returns the trim index once everything so far is checkpointed. */
   cutAt(lastIndex: number): number | undefined {
     this.lastIndex = this.checkpointer.index = lastIndex
     return this.cutter.due()?.index

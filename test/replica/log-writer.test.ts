@@ -17,12 +17,12 @@ function reset(id: number): Write {
   return { ...write(id), reset: { boundary: LOG_START, keepSuffix: false, directory: 'state-2' } }
 }
 
-/** A vote that was granted in this term: for the writer, a promise like any other. */
+/** A vote granted in this term. To the writer, it is a promise like any other. */
 function promise(term: number): Message {
   return { type: 'voteReply', from: 'n1', to: 'n2', term, granted: true }
 }
 
-/** A log whose appends end when they are told to. */
+/** A log whose appends complete when the test says so. */
 class SlowLog {
   readonly batches: (readonly Write[])[] = []
   readonly cutReady = false
@@ -33,7 +33,7 @@ class SlowLog {
     return new Promise((resolve) => (this.#end = resolve))
   }
 
-  /** The append that is under way is on the disk. */
+  /** Completes the append in progress. */
   async end(): Promise<void> {
     this.#end!()
     await new Promise(setImmediate)

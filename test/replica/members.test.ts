@@ -64,7 +64,7 @@ class Leading {
   readonly incarnations = new Map<string, number>()
   answer: number | Refusal = 7
   readonly machine = { featureLevel: 1 }
-  /** Nodes of an older release, and those that are not there. */
+  /** Nodes that run an older release, and nodes that are unreachable. */
   old: readonly string[] = []
   missing: readonly string[] = []
   readonly #others = (): readonly PeerView[] =>
@@ -180,7 +180,7 @@ describe("membership changes", () => {
     leading.old = []
     leading.missing = ['n3']
     assert.match((await leading.ask('remove', 'n2'))!.message, /n3 is not connected, and may run/)
-    // It may be lost for ever, and would keep the level down for ever.
+    // It may be gone permanently, and would hold the feature level down forever.
     void leading.ask('remove', 'n3')
     await new Promise(setImmediate)
     assert.equal(leading.asked.length, 1)
@@ -212,7 +212,7 @@ describe("membership changes", () => {
     await new Promise(setImmediate)
     const next = changed(leading.members.configuration, leading.asked[0]!) as Configuration
     leading.members.changed([placed(7, next)])
-    // What was announced without a disk has none yet: any may come.
+    // A member announced without a disk has no incarnation yet, so any is accepted.
     const known = ['n1', 'n2', 'n3', 'n4'].map((id) => leading.members.incarnationOf(id))
     assert.deepEqual(known, [11, 12, 13, 0])
     assert.equal(leading.members.others.get('n2'), 'n2:8001')

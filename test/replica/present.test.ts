@@ -10,7 +10,7 @@ import { MAX_REQUEST_ITEMS, ANSWER_OVERHEAD_BYTES, readResultSize } from '../../
 
 const MiB = 1024 * 1024
 
-/** A state in which every key but `none` has a value of 4000 bytes. */
+/** A state in which every key except `none` has a 4000-byte value. */
 class Counted {
   readonly revision = 300
   looks = 0

@@ -16,7 +16,7 @@ function proposals(maxWaitingProposals = 10, maxWaitingBytes = 100): Proposals {
   return new Proposals({ maxWaitingProposals, maxWaitingBytes })
 }
 
-/** A call that notes in `ended` how it ended. */
+/** A call that records its outcome in `ended`. */
 function call(name: string, ended: string[], bytes = 10, session?: number): PendingWrite {
   return {
     kind: EntryKind.Command,
@@ -29,7 +29,7 @@ function call(name: string, ended: string[], bytes = 10, session?: number): Pend
   }
 }
 
-/** Has those whose turn it is placed in the log, from `first` on. Returns how many. */
+/** Assigns log indexes, starting at `first`, to the proposals that are next. Returns how many. */
 function place(waiting: Proposals, first: number): number {
   const { length } = waiting.next()
   waiting.placed(first)
@@ -195,7 +195,7 @@ describe('proposals', () => {
 })
 
 describe('a batch', () => {
-  /** The names of those that `fairBatch` chooses of calls given as name, session and bytes. */
+  /** Returns the names of the calls that `fairBatch` picks. Each call is a name, a session and a size. */
   function chosen(maxBytes: number, ...calls: [string, number | undefined, number][]): string {
     const names = new Map(calls.map(([name, session, bytes]) => [call(name, [], bytes, session), name]))
     const { batch, rest } = fairBatch([...names.keys()], maxBytes)

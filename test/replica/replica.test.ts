@@ -13,7 +13,7 @@ import { MemoryDisk } from '../support/memory-disk.ts'
 import { decodeCommand } from '../../src/wire/command.ts'
 import { RecordedWrite } from './support/driven.ts'
 
-/** A disk on which, from the moment that the test says so, writes fail, or one does and the rest never end. */
+/** A disk that can be switched so that all writes fail, or one fails and the rest hang. */
 class BreakableDisk extends MemoryDisk {
   state: 'works' | 'fails' | 'failsOnce' | 'hangs' = 'works'
 
@@ -79,7 +79,7 @@ class Fixture {
     return fixture
   }
 
-  /** A lone node that leads and has something for its checkpoint. */
+  /** A single node that is leader and has changes to checkpoint. */
   static async serving(): Promise<Fixture> {
     const fixture = await Fixture.start('n1=127.0.0.1:8001')
     await fixture.clock.advance(3000)
@@ -115,7 +115,7 @@ describe('a replica whose disk fails', () => {
   it('stops by itself', async () => {
     const { replica, disk, clock } = await Fixture.serving()
     disk.state = 'fails'
-    await clock.advance(20_000) // a time stamp is due
+    await clock.advance(20_000) // a timestamp is due
     assert.ok((await replica.stopped) instanceof DiskError)
   })
 
@@ -172,7 +172,7 @@ describe("an implausibly high term", () => {
 
   it("is far beyond any term that a node could have missed", async () => {
     const { replica, handler, clock } = await Fixture.start('n1=127.0.0.1:8001,n2=127.0.0.1:8002')
-    // From then on the node takes part.
+    // From here on the node participates.
     handler.connected({
       ...{ id: 'n2', incarnation: 7, clientAddress: '', starts: [], inMajority: false, isNew: true },
       features: [],

@@ -11,7 +11,7 @@ import { Driven, IGNORED, RecordedRead, RecordedWrite } from './support/driven.t
 
 const LIMIT = 1000
 
-/** A guard of n1 over a disk and connections that the test decides about. */
+/** The guard of n1, with a disk and connections that the test controls. */
 class Guarded {
   readonly clock = new ManualClock()
   readonly lines: { level: number; msg: string; freeBytes?: number }[] = []
@@ -39,7 +39,7 @@ class Guarded {
     return this.guard.refusal(['n2', 'n3'].map((id) => ({ id, connected: this.connected.includes(id) })))
   }
 
-  /** What is free from now on, and is found when the guard looks next. */
+  /** Sets the free space and lets the guard check it. */
   async found(free: number | Error): Promise<void> {
     this.free = free
     await this.clock.advance(1000)

@@ -9,7 +9,7 @@ import type { Operation, Transaction } from '../../src/wire/types.ts'
 
 const LIMITS = { maxKeyBytes: 1024, maxValueBytes: 1 << 20, maxRequestBytes: 1 << 21 }
 
-/** What becomes of a command that says that it is fast: "written", "written fast", or why it is refused. */
+/** The outcome of a command marked as fast: "written", "written fast", or the reason it is refused. */
 function outcomeOf(operation: Operation, session = 7): string {
   const heard: string[] = []
   const request: Pending<unknown> = {

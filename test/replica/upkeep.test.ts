@@ -21,7 +21,7 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 const MiB = 1024 * 1024
 const SILENT = pino({ level: 'silent' })
 
-/** Time that passes as soon as somebody waits for it. */
+/** A clock that jumps ahead as soon as something waits on it. */
 class HastyClock implements Clock {
   #now = 0
 

@@ -17,7 +17,7 @@ describe("requests to a leader during a leadership transfer", () => {
     return { driven, write }
   }
 
-  /** n2 asks for its vote, as n1 has told it. */
+  /** Has n2 request n1's vote, as n1 instructed it to. */
   async function stepDown(driven: Driven): Promise<void> {
     const term = driven.driver.status.term + 1
     const last = { lastLogIndex: 1, lastLogTerm: term - 1, transfer: true } as const

@@ -10,7 +10,7 @@ import { NO_MIRRORING } from '../../src/wire/mirroring.ts'
 
 const STOPPING = { ...tooBusy(), code: 'UNAVAILABLE' } as const
 
-/** A state in which no key is, and whose past takes for ever to look through. */
+/** A state with no keys, whose historical reads never finish. */
 class Machine {
   readonly mirroring = NO_MIRRORING
   readonly rights = Rights.NONE
@@ -23,7 +23,7 @@ class Machine {
   }
 }
 
-/** Reads that are served at a clock's time, and note who was served, in which turn. */
+/** Serves reads on a manual clock, and records which were served in which turn. */
 class Stage {
   readonly clock = new ManualClock()
   readonly failures: unknown[] = []
@@ -66,7 +66,7 @@ class Stage {
     this.reads.confirmed(this.reads.begin()[0]!)
   }
 
-  /** What happened since this was asked last. */
+  /** Returns the events since the last call. */
   take(): string[] {
     return this.log.splice(0)
   }
@@ -86,7 +86,7 @@ describe('confirmed reads', () => {
     stage.confirmed(...['a', 'b', 'c', 'd', 'e', 'f', 'g'].map((name) => stage.call(name, 2)))
     assert.deepEqual(stage.take(), ['a', 'b', 'c'])
     assert.deepEqual([reads.count, reads.ready], [4, 4])
-    // What comes meanwhile waits its turn.
+    // A read that arrives meanwhile waits its turn.
     reads.serve(stage.call('stale', 0))
     stage.confirmed(stage.call('h', 2))
     assert.deepEqual([stage.take(), reads.ready], [[], 6])

@@ -60,7 +60,7 @@ describe("unread responses", () => {
     assert.deepEqual([late.isFull, modest.isFull, modest.isCongested], [true, false, false])
   })
 
-  /** A server that answers each request with `bytes`, on a connection whose windows are closed. */
+  /** A server that responds to each request with `bytes`, on a connection whose flow-control windows are closed. */
   function deaf(node: NodeBacklog, bytes: number): Accepted {
     const accepted = new Accepted({ backlog: new Backlog(node) }, ({ stream }) => {
       stream.headers(REQUEST, false)

@@ -16,7 +16,7 @@ import { Acceptor, closeAll, closeLater, dial } from './support.ts'
 afterEach(closeAll)
 
 describe("a dialed stream", () => {
-  /** A listener that does with its sockets as it likes. */
+  /** A listener with custom socket handling. */
   async function listener(
     connected: (socket: Socket) => void,
   ): Promise<{ server: NetServer; address: string }> {
@@ -83,7 +83,7 @@ describe("a dialed stream", () => {
     const address = await http2((stream) => stream.respond(headers, { endStream: true }))
     const { ear } = dial(address)
     await ear.until(() => ear.ends.length > 0)
-    // What is no percent-encoding stays as it is.
+    // Invalid percent-encoding is left unchanged.
     assert.deepEqual(ear.ends, [{ code: status.RESOURCE_EXHAUSTED, details: 'too%20much, 100%' }])
   })
 
@@ -99,7 +99,7 @@ describe("a dialed stream", () => {
     let code = 0
     const address = await http2((stream) => stream.on('error', () => {}).close(code))
     for (; code <= constants.NGHTTP2_HTTP_1_1_REQUIRED; code++) {
-      // Nobody sends this for a stream that is open.
+      // This code is never sent for an open stream.
       if (code === NGHTTP2_STREAM_CLOSED) continue
       const { ear } = dial(address)
       await ear.until(() => ear.ends.length > 0)
@@ -279,7 +279,7 @@ describe("a dialed stream", () => {
       assert.equal(pings, 0)
       clock.pass(1)
       assert.equal(pings, 1, 'counted from the last arrival')
-      // A sender on a slow link gets no answer to its own pings, and needs these.
+      // A sender on a slow link gets no response to its own pings, so it needs these.
       for (let round = 0; round < 10; round++) {
         keepalive.heard()
         clock.pass(20)
@@ -290,16 +290,16 @@ describe("a dialed stream", () => {
   })
 
   describe('to a name with several addresses', () => {
-    /** What an address does with who dials it; a number is the port of a listener on this machine. */
+    /** How an address responds when dialed. A number is the port of a local listener. */
     type Behaviour = 'drops packets' | 'refuses' | number
 
-    /** A name with made-up addresses. */
+    /** A host name with fake addresses. */
     class Name {
       readonly clock = new ManualClock({ realTurns: true })
       readonly hosts = new Hosts(this)
       readonly sockets: Socket[] = []
       dialled: string[] = []
-      /** The sockets that were open when somebody had answered. */
+      /** The sockets that were open when a server responded. */
       open: Socket[] = []
       addresses: Record<string, Behaviour>
 
@@ -318,7 +318,7 @@ describe("a dialed stream", () => {
         return socket
       }
 
-      /** Dials it, and says whom that tried, in order, until somebody answered. */
+      /** Dials the name, and returns the addresses tried, in order, until one responded. */
       async reach(acceptor: Acceptor): Promise<string[]> {
         this.dialled = []
         const { stream, ear } = dial('name:7001', { hosts: this.hosts })
@@ -350,7 +350,7 @@ describe("a dialed stream", () => {
       assert.deepEqual(name.open, name.sockets.slice(2))
       assert.deepEqual(await name.reach(server), ['c'])
       name.addresses = { ...name.addresses, c: 'refuses' }
-      // Those that were slow come after the one that nothing is known of.
+      // Slow addresses come after the untried one.
       assert.deepEqual(await name.reach(server), ['c', 'd'])
     })
 

@@ -1,7 +1,7 @@
 import { Metadata, status } from '@grpc/grpc-js'
 import type * as grpc from '@grpc/grpc-js'
 
-/** A method whose messages are text. The word `undecodable` cannot be read, and `unwritable` not be written. */
+/** A method with text messages. `undecodable` fails to decode, and `unwritable` fails to encode. */
 function method(
   name: string,
   requestStream: boolean,
@@ -31,7 +31,7 @@ export const echoService = {
   Chat: method('Chat', true, true),
 } satisfies grpc.ServiceDefinition
 
-/** The service as programs implement it for grpc-js. It remembers what became of its calls. */
+/** The service as programs implement it for grpc-js. It records the outcome of its calls. */
 export class Echo {
   readonly events: string[] = []
   /** How many responses `repeat` has written. */
@@ -51,7 +51,7 @@ export class Echo {
     this.#watching.clear()
   }
 
-  /** Its methods, as `addService` takes them. */
+  /** The methods, in the form that `addService` expects. */
   get methods(): Record<'say' | 'collect' | 'repeat' | 'chat', grpc.UntypedHandleCall> {
     return {
       say: (call: grpc.ServerUnaryCall<string, string>, done: grpc.sendUnaryData<string>) =>
@@ -66,7 +66,7 @@ export class Echo {
     }
   }
 
-  /** Answers with the request, or does what it says. */
+  /** Echoes the request, or runs the command that it contains. */
   #say(call: grpc.ServerUnaryCall<string, string>, done: grpc.sendUnaryData<string>): void {
     const metadata = new Metadata()
     metadata.set('mood', 'good')
@@ -91,7 +91,7 @@ export class Echo {
     done(null, call.request)
   }
 
-  /** Answers `COUNT` responses of 10,000 characters, no faster than the client takes them. */
+  /** Sends `COUNT` responses of 10,000 characters, no faster than the client reads them. */
   #repeat(call: grpc.ServerWritableStream<string, string>): void {
     const go = (): void => {
       while (this.written < Number(call.request)) {

@@ -17,8 +17,8 @@ import { closeAll, closeLater, dialByGrpc, testServer } from './support.ts'
 const MiB = 1024 * 1024
 
 /**
- * Answers with the method, the length of the body and its hash, so that a lost byte is seen. Leaves large bodies unread for
- * a moment: then the socket is paused, and must start again.
+ * Responds with the method and the body's length and hash, so that a lost byte is detected. Briefly leaves large
+ * bodies unread, so that the socket pauses and must resume.
  */
 function hashing(): HttpServer {
   const respond = async (incoming: IncomingMessage, answer: ServerResponse): Promise<void> => {
@@ -70,7 +70,7 @@ describe('HTTP/1.1 on the port of a gRPC server', () => {
 
   for (const at of [1, 2, 3, 4, 20]) {
     it(`accepts a request split into two chunks, the first of ${at} bytes`, async () => {
-      // "POST" and "PUT" begin with the same letter as the preface of HTTP/2.
+      // "POST" and "PUT" start with the same letter as the HTTP/2 preface.
       for (const method of ['POST', 'PUT', 'GET']) {
         const text = `${method} / HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 5\r\n\r\nhello`
         const socket = connect({ host: '127.0.0.1', port, noDelay: true })

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { grpcFrame as framed } from '../../bench/etcd/h2load.ts'
 import { MessageReader } from '../../src/rpc/message-framing.ts'
 
-/** Reads pieces, and keeps what is heard. */
+/** Reads chunks and records the resulting messages. */
 class Heard {
   readonly messages: Buffer[] = []
   readonly tooLong: number[] = []

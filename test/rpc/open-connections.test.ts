@@ -13,7 +13,7 @@ import { rulesForClients } from '../../src/server/ports.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { testServer } from './support.ts'
 
-/** Notes who comes, speaks and goes. */
+/** Records connections as they open, become established and close. */
 class Watched extends OpenConnections {
   readonly guests: AcceptedConnection[] = []
   readonly gones: AcceptedConnection[] = []
@@ -68,7 +68,7 @@ describe('the connections to a port', () => {
     return connections
   }
 
-  /** Somebody who connects and says nothing. Resolves once that is accepted. */
+  /** Connects and sends nothing. Resolves once the connection is accepted. */
   async function silent(): Promise<Socket> {
     const before = connections.guests.length
     const socket = connectSocket(port, '127.0.0.1').resume()
@@ -77,7 +77,7 @@ describe('the connections to a port', () => {
     return socket
   }
 
-  /** A client. Resolves once the server has heard it. */
+  /** Connects a client. Resolves once the server has received data from it. */
   async function client() {
     const before = connections.spoken
     const near = connect(`http://127.0.0.1:${port}`)

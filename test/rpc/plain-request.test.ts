@@ -85,7 +85,7 @@ describe("non-gRPC HTTP/2 requests", () => {
     assert.ok(last.request.readableLength < MiB)
     last.request.pipe(last.response)
     await once(stream, 'response')
-    // Nobody reads the answer yet.
+    // The response is not being read yet.
     await until('an answer that waits', () => last.response.writableNeedDrain)
     assert.ok(
       (await stream.toArray()).reduce((sum: number, { length }: Buffer) => sum + length, 0) === sent.length,
@@ -112,7 +112,7 @@ describe("non-gRPC HTTP/2 requests", () => {
     stream.close(constants.NGHTTP2_CANCEL)
     await once(last.response, 'close')
     assert.equal(last.response.writableFinished, false)
-    // What is written now harms nobody.
+    // Writing now is harmless.
     last.response.end('two')
     handler = (_, response) => response.end()
     assert.equal((await askByHttp2(session, { ':method': 'POST' }, 'x')).status, 200)

@@ -27,7 +27,7 @@ const { RstStream } = FrameType
 
 type Done = (error: ServiceError | null, response?: string) => void
 
-/** The client that grpc-js makes for the service. */
+/** The client that grpc-js generates for the service. */
 interface Client {
   say(
     request: string,
@@ -69,7 +69,7 @@ describe("a service written for grpc-js", () => {
   })
   afterEach(closeAll)
 
-  /** The outcome of a unary call: the response, or the status with its words. */
+  /** The outcome of a unary call: the response, or the status and its message. */
   function say(
     word: string,
     options = {},
@@ -146,7 +146,7 @@ describe("a service written for grpc-js", () => {
     assert.equal(collected, words.join(' '))
   })
 
-  /** Calls a method without grpc-js, whose client reads whether anybody wants it or not. */
+  /** Calls a method without grpc-js, whose client always reads eagerly. */
   function open(path: string, more = {}): ClientHttp2Stream {
     const session = connect(`http://127.0.0.1:${port}`)
     closeLater(() => session.destroy())
@@ -174,7 +174,7 @@ describe("a service written for grpc-js", () => {
   })
 
   it("drops the calls of a client that reads no responses once the node's backlog is full", async () => {
-    // Other clients have left as much as a node keeps.
+    // Other clients have filled the node's backlog.
     backlog.bytes = 512 * 1024 * 1024
     const deaf = connectSocket(port, '127.0.0.1')
     closeLater(() => deaf.destroy())
@@ -254,7 +254,7 @@ describe("a service written for grpc-js", () => {
 
   it('ends calls at their deadlines', async () => {
     echo.events.length = 0
-    // If this process is held up, the client ends the call before it has left.
+    // If this process stalls, the client ends the call before it is sent.
     while (!echo.events.includes('say')) {
       const { outcome } = await say('wait', { deadline: Date.now() + 50 })
       assert.match(outcome, /^DEADLINE_EXCEEDED/)

@@ -17,7 +17,7 @@ afterEach(closeAll)
 describe("a connection that runs out of stream IDs", () => {
   const connections = new Set<AcceptedConnection>()
 
-  /** A server whose connections are good for eight calls, or a few more that come at once. */
+  /** A server whose connections last for eight calls, or a few more if they are concurrent. */
   async function listen(): Promise<string> {
     connections.clear()
     const refusalOf = (_headers: unknown, guest: AcceptedConnection): undefined => void connections.add(guest)

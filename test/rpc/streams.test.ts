@@ -129,7 +129,7 @@ describe('a stream to a server', () => {
     near.stream.send(Buffer.from('first'))
     await far.ear.until(() => far.ear.messages.length === 1)
     far.stream.pause()
-    // Twice the 64 KiB that a connection has where nobody says otherwise, and half of what this server says.
+    // Twice the default connection window of 64 KiB, and half of what this server advertises.
     near.stream.send(Buffer.alloc(128 * 1024))
     await near.ear.until(() => near.stream.unsentBytes === 0)
     assert.equal(far.ear.messages.length, 1)
@@ -140,7 +140,7 @@ describe('a stream to a server', () => {
     far.stream.pause()
     const sent = 20
     for (let i = 0; i < sent; i++) near.stream.send(Buffer.alloc(MAX_BYTES))
-    // What is answered on the same stream comes through all the same.
+    // Responses on the same stream still get through.
     far.stream.send(Buffer.from('not now'))
     await near.ear.until(() => near.ear.messages.length === 1)
     assert.ok(near.stream.unsentBytes > (sent - 2) * MAX_BYTES, `${near.stream.unsentBytes} bytes wait`)

@@ -8,22 +8,22 @@ import type { IncomingListener, IncomingStream, StreamStatus } from '../../src/r
 import { exchangeMethod } from '../../src/wire/services.ts'
 
 const { path } = exchangeMethod
-/** The longest message that an `Acceptor` takes in. */
+/** The maximum message size that an `Acceptor` accepts. */
 export const MAX_BYTES = 1024 * 1024
 
 const closing: (() => void)[] = []
 
-/** Ends after a test what it began, the last thing first. */
+/** Closes everything that a test opened, in reverse order. */
 export function closeAll(): void {
   for (const close of closing.splice(0).reverse()) close()
 }
 
-/** Has `close` called by `closeAll`. */
+/** Registers `close` to be called by `closeAll`. */
 export function closeLater(close: () => void): void {
   closing.push(close)
 }
 
-/** A server for tests, which has room for everybody. It listens once it is told to. */
+/** Creates a test server with room for all connections. It is not listening yet. */
 export function testServer(more: Partial<ServerOptions> = {}): Server {
   const parts = { clock: systemClock(), logger: { warn: () => {} } }
   const connections = new OpenConnections({ most: 10_000, spare: 10, refusal: 'full' }, parts)
@@ -31,7 +31,7 @@ export function testServer(more: Partial<ServerOptions> = {}): Server {
   return new Server({ connections, ...sizes, ...more })
 }
 
-/** What an end of a stream hears, and how to wait for it. */
+/** Records the events at one end of a stream, and lets tests wait for them. */
 export class Ear implements IncomingListener {
   readonly messages: string[] = []
   readonly ends: ('ended' | StreamStatus | undefined)[] = []
@@ -68,7 +68,7 @@ export interface Accepted {
   readonly ear: Ear
 }
 
-/** A server that lets each stream be heard by an ear of its own. */
+/** A server that gives each stream its own `RecordingListener`. */
 export class Acceptor {
   readonly #server = testServer()
   readonly #waiting: ((accepted: Accepted) => void)[] = []

@@ -21,7 +21,7 @@ import { testServer } from './support.ts'
 const MAX_BYTES = 1000
 const PATH = kvMethods.Put.path
 
-/** What a stream came to. */
+/** The outcome of a stream. */
 interface Answer {
   readonly headers: IncomingHttpHeaders
   readonly trailers: IncomingHttpHeaders
@@ -34,7 +34,7 @@ function frame(message: Buffer, compressed = 0): Buffer {
   return bytes
 }
 
-/** Says everything twice. */
+/** Responds with the request repeated twice. */
 const echo: UnaryHandler = (call) => call.answer(Buffer.concat([call.request, call.request]))
 
 describe('unary calls', () => {
@@ -44,7 +44,7 @@ describe('unary calls', () => {
   let handler: UnaryHandler
   let port: number
 
-  /** @param more what else is said of the port */
+  /** @param more additional server options */
   async function listen(more: Partial<ServerOptions> = {}): Promise<number> {
     const server = testServer({ maxRequestBytes: MAX_BYTES, ...more })
     servers.push(server)
@@ -90,7 +90,7 @@ describe('unary calls', () => {
     return answerTo(stream)
   }
 
-  /** A call of grpc-js' own client. */
+  /** Makes a call with the grpc-js client. */
   function call(request: Buffer, options: { deadline?: number; metadata?: Metadata } = {}) {
     const { path, requestSerialize, responseDeserialize } = kvMethods.Put
     const { deadline, metadata = new Metadata() } = options
@@ -210,7 +210,7 @@ describe('unary calls', () => {
     const answer = answerTo(stream)
     stream.write(frame(Buffer.alloc(MAX_BYTES + 1)).subarray(0, 5))
     assert.equal((await answer).headers['grpc-status'], String(status.INVALID_ARGUMENT))
-    // More than fits the windows of the stream and of the session.
+    // More than the stream and session windows can hold.
     for (let i = 0; i < 200; i++) stream.write(Buffer.alloc(1000))
     stream.end()
     await once(stream, 'close')
@@ -261,7 +261,7 @@ describe('unary calls', () => {
   describe("from a client that reads nothing", () => {
     const MiB = 1024 * 1024
 
-    /** Opens that many calls on a connection of their own, none of which is ever read, and waits for their requests. */
+    /** Opens `count` calls on a separate connection without ever reading them, and waits for their requests. */
     async function unread(count: number, answers: (call: UnaryCall) => void, at = port) {
       const deaf = connect(`http://127.0.0.1:${at}`, { settings: { initialWindowSize: 0 } })
       const streams: ClientHttp2Stream[] = []
@@ -298,11 +298,11 @@ describe('unary calls', () => {
         if (!call.congested) call.answer(Buffer.alloc(MiB))
       })
       assert.equal(outcome, 'all were asked')
-      // The sixteenth goes beyond 16 MiB by its prefix and what the calls themselves take.
+      // The sixteenth exceeds 16 MiB because of its prefix and the per-call overhead.
       assert.deepEqual([kinds.indexOf(true), kinds.filter(Boolean).length], [16, 24])
       handler = (call) => call.answer(Buffer.from(`${call.congested}`))
       assert.equal((await asked(frame(Buffer.from('x')))).body.subarray(5).toString(), 'false')
-      // What the client gives up waits for it no longer.
+      // Calls that the client cancels no longer count toward its backlog.
       const closed = Promise.all(streams.slice(0, 16).map((stream) => once(stream, 'close')))
       for (const stream of streams.slice(0, 16)) stream.close(constants.NGHTTP2_CANCEL)
       await closed

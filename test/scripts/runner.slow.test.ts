@@ -8,10 +8,10 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 const RUNNER = new URL('../../scripts/test.mjs', import.meta.url).href
 const IMPORT = "import { before, describe, it } from 'node:test'\n"
 
-/** Lets the reporter hear that the test began. */
+/** Gives the reporter time to see that the test has started. */
 const TURNS = 'for (let i = 0; i < 100; i++) await new Promise(setImmediate);'
 
-/** Runs the test runner over files that are written for the occasion. */
+/** Runs the test runner on temporary test files. */
 async function run(
   files: Record<string, string>,
   ...flags: string[]
@@ -96,7 +96,7 @@ describe('the test runner', { concurrency: 2 }, () => {
   })
 
   it("kills the processes that a file leaves behind", async () => {
-    // It inherits the output: the runner would wait for it until the time-out.
+    // The child inherits the output, so the runner would wait for it until the timeout.
     const leaves = "it('a', () => void spawn('sleep', ['1000'], { stdio: 'inherit' }).unref())"
     const { last } = await run({ 'test/a.test.ts': `import { spawn } from 'node:child_process'\n${leaves}` })
     assert.equal(last, '1 passed, 0 failed, 0 skipped')

@@ -44,15 +44,15 @@ describe('web pages', () => {
       { origin: 'https://other.example', 'content-type': 'multipart/form-data; boundary=x' },
       // A blob has no type.
       { origin: 'https://other.example' },
-      // A page in a sandbox, or one that hides where it is from.
+      // A sandboxed page, or one that hides its origin.
       { origin: 'null', 'content-type': 'text/plain' },
-      // A name that a website has made to point here.
+      // A name that a website has pointed at this node (DNS rebinding).
       { origin: 'http://other.example:7001', host: 'other.example:7001', 'content-type': 'application/json' },
       { origin: self, 'content-type': 'application/json' },
-      // Like an allowed one, but not the same.
+      // Similar to an allowed origin, but not the same.
       { origin: `${APP}.other.example` },
       { origin: 'http://app.example.com' },
-      // Reports of a browser may come without an origin.
+      // Browser reports may have no origin.
       { 'sec-fetch-site': 'cross-site', 'content-type': 'application/csp-report' },
     ]
     for (const headers of simple) {
@@ -70,7 +70,7 @@ describe('web pages', () => {
     const put = { ':method': 'POST', ':path': '/v3/kv/put', 'content-type': 'text/plain' }
     const refused = await askByHttp2(session, { ...put, origin: 'https://other.example' }, PUT)
     assert.equal(refused.status, 403)
-    // gRPC has a content type for which a browser asks first.
+    // gRPC's content type requires a preflight request.
     const call = { ...put, ':path': '/etcdserverpb.KV/Put', origin: 'https://other.example' }
     assert.equal((await askByHttp2(session, call, Buffer.alloc(5))).status, 415)
     assert.equal(await revision(), before)

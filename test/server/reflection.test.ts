@@ -49,7 +49,7 @@ function definitionOf(files: ReadonlyMap<string, File>): PackageDefinition {
   return loadFileDescriptorSetFromBuffer(setType.serialize({ file: [...files.values()] }), OPTIONS)
 }
 
-/** Asks as grpcurl does: for a symbol, and then for each file that a file imports. */
+/** Queries as grpcurl does: first for a symbol, then for each imported file. */
 class ReflectionClient extends PlainClient {
   constructor(address: string, version: string) {
     const path = `@grpc/reflection/build/proto/grpc/reflection/${version}/reflection.proto`
@@ -67,7 +67,7 @@ class ReflectionClient extends PlainClient {
     return (list_services_response as { service: { name: string }[] }).service.map(({ name }) => name)
   }
 
-  /** The file that a question is about, and what it imports, directly or not. */
+  /** Returns the file that a query refers to, and its transitive imports. */
   async filesFor(question: object, known = new Map<string, File>()): Promise<Map<string, File>> {
     const { file_descriptor_response } = await this.ask(question)
     assert.ok(file_descriptor_response, JSON.stringify(question))
@@ -104,7 +104,7 @@ function assertValid(file: File, all: ReadonlyMap<string, File>): void {
     for (const { typeName } of field)
       assert.ok(typeName === undefined || typeName === '' || known.has(typeName), `${name}: ${typeName}`)
     for (const { start, end } of reservedRange) assert.ok(start < end, `${name}: ${start} to ${end}`)
-    // Each optional field has a oneof of its own, and these are the last ones.
+    // Each optional field has its own oneof, and these come last.
     const optional = field.filter((each) => each.proto3Optional).map((each) => each.oneofIndex!)
     const first = oneofDecl.length - optional.length
     assert.deepEqual(

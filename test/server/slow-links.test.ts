@@ -8,7 +8,7 @@ import { until } from '../support/until.ts'
 
 const ELECTION_MS = 300
 const MBIT_PER_SECOND = 10
-/** What takes a link four election time-outs. */
+/** The number of bytes that a link carries in four election timeouts. */
 const BYTES = 4 * ELECTION_MS * MBIT_PER_SECOND * 125
 
 it("a write that takes several election timeouts to transmit keeps the leader and is applied once", async (t) => {
@@ -48,7 +48,7 @@ it("a write that takes several election timeouts to transmit keeps the leader an
 
   const after = await client.status()
   assert.deepEqual([after.leader, after.term], [before.leader, before.term])
-  // A session, the write itself, and a stamp of cluster time each second.
+  // A session, the write itself, and one cluster timestamp per second.
   const entries = leader(after)!.lastIndex! - leader(before)!.lastIndex!
   assert.ok(entries < 2 + (performance.now() - began) / 1000 + 1, `${entries} entries`)
 })

@@ -17,7 +17,7 @@ function post(address: string, path: string, body: object): Promise<Response> {
   return fetch(`http://${address}${path}`, { method: 'POST', headers, body: JSON.stringify(body) })
 }
 
-/** Every way to a node's own state ends in an error that clients retry. */
+/** Asserts that every way of reading a node's own state fails with a retryable error. */
 async function assertRefuses(address: string, why: RegExp): Promise<void> {
   const [range, login, watch, page] = await Promise.all([
     post(address, '/v3/kv/range', { key: KEY, serializable: true }),

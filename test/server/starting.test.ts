@@ -24,7 +24,7 @@ describe('a node that cannot start', () => {
     const { port: peerPort } = taken.address() as AddressInfo
     const peerListen = `127.0.0.1:${peerPort}`
     await assert.rejects(startNode({ ...config, peerListen }, options), /--peer-listen/)
-    // The core refuses these times when the node is put together.
+    // The core rejects these timings when the node is assembled.
     await assert.rejects(startNode({ ...config, heartbeatMs: 100, electionMs: 50 }, options))
     taken.close()
     const node = await startNode(config, options)

@@ -19,7 +19,7 @@ describe("a node that is asked to stop", () => {
     const health = (service: string) => checkHealth(node.clientAddress, service, 2000)
     assert.equal(await health(HealthService.Kv), 'NOT_SERVING')
     assert.equal(await health(HealthService.Node), 'SERVING', 'nobody is to kill it')
-    // Balancers still send it new clients for a while.
+    // Load balancers keep sending it new clients for a while.
     await using late = new BalsaClient({ endpoints: [node.clientAddress] })
     await late.put('a', 'b')
     assert.equal(await leaderOf(), leader)

@@ -9,7 +9,7 @@ import { ManualClock } from '../support/manual-clock.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { until } from '../support/until.ts'
 
-/** A node of its own process, as far as the warm-up sees it. */
+/** A node in its own process, as seen by the warm-up. */
 class Host implements WarmUpParts {
   readonly clock = new ManualClock()
   readonly messages: string[] = []

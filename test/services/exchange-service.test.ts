@@ -7,7 +7,7 @@ import { decodeServerFrame, encodeClientFrame, encodeClientHello } from '../../s
 import { CLUSTER, exchangesOf } from './support/router.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
-/** A client, which reads nothing where it is `full`. */
+/** A client that reads nothing if it is `full`. */
 class Client implements IncomingStream {
   readonly did: string[] = []
   readonly frames: Uint8Array[] = []

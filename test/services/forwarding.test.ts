@@ -32,7 +32,7 @@ afterEach(() => {
   for (const close of closing.splice(0)) close()
 })
 
-/** Shows that this is node a. */
+/** Identifies the caller as node a. */
 const AS_NODE = { headers: { [NODE_HEADER]: nodeHeaderOf({ id: 'a', incarnation: 7 }) } }
 
 function channelsTo(peers: Map<string, string>): PeerChannels {
@@ -40,8 +40,8 @@ function channelsTo(peers: Map<string, string>): PeerChannels {
 }
 
 /**
- * A node that takes writes as `write` says, and passes on to `peers` what it refuses with their name.
- * @param more what else is said of its port
+ * Starts a node that handles writes with `write`, and forwards refused ones to the peer that the refusal names.
+ * @param more additional server options
  */
 async function listen(
   write: (call: PendingWrite) => void,
@@ -72,7 +72,7 @@ function refusesFor(leader: string): (call: PendingWrite) => void {
     })
 }
 
-/** Puts something through a node. Resolves to what it answers where it fails. */
+/** Sends a put through a node. Resolves to the error if it fails. */
 function put(address: string): Promise<ErrorDetail> {
   const { path, requestSerialize, responseDeserialize } = kvMethods.Put
   const client = new Client(address, credentials.createInsecure(), { 'grpc.use_local_subchannel_pool': 1 })
@@ -96,7 +96,7 @@ describe("a request that a follower forwards", () => {
     const node = (id: string, other: string, port: Partial<ServerOptions>): Promise<string> => {
       const write = (call: PendingWrite): void => {
         asked.push(id)
-        // A loop must end, or it takes the machine with it.
+        // Bound the loop, or it would overwhelm the machine.
         if (asked.length < 10) refusesFor(other)(call)
         else
           call.request!.fail({

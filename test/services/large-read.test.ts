@@ -33,7 +33,7 @@ const scan = (limit: number): ReadRequest => ({
   range: { ...WHOLE_RANGE, from: KEY, to: Buffer.from('l'), limit },
 })
 
-/** An Exchange client that reads only when it is told to. */
+/** An Exchange client that reads only on demand. */
 class Client implements IncomingStream {
   readonly congested = false
   readonly full = false

@@ -13,7 +13,7 @@ const KiB = 1024
 const MiB = 1024 * KiB
 const HELLO = { hello: { protocolMin: 1, protocolMax: 1 } }
 
-/** A response as a client that is generated from the .proto sees it. */
+/** A response as seen by a client generated from the .proto file. */
 interface PlainResponse {
   readonly id: number | string
   readonly error?: ErrorDetail
@@ -25,7 +25,10 @@ after(async () => {
   for (const close of closing.reverse()) await close()
 })
 
-/** A cluster of one. `limits`: settings of sizes, as they are typed. */
+/**
+ * Starts a single-node cluster.
+ * @param limits size settings, as a user would type them
+ */
 async function start(limits?: Settings): Promise<RunningNode> {
   const node = await startLiveNode(limits)
   closing.push(() => node.stop())
@@ -109,7 +112,7 @@ describe("a response on an Exchange stream", () => {
   const keysOf = (...names: string[]) => names.map((name) => Buffer.from(name))
 
   it("is never in a message above gRPC clients' default limit of 4 MiB", async () => {
-    // Together they have more, each of them less.
+    // Each is below the limit, but together they exceed it.
     const requests = [
       { id: 1, read: { keys: keysOf('filler') } },
       { id: 2, read: { keys: keysOf('MiB', 'MiB', 'MiB', 'filler', 'filler', 'filler', 'filler') } },

@@ -30,12 +30,15 @@ afterEach(() => {
 
 interface TestNode {
   readonly address: string
-  /** Streams to this node, and how many of them it has heard the end of. */
+  /** The number of streams opened to this node, and how many it has seen close. */
   readonly streams: { opened: number; over: number }
   stop(): void
 }
 
-/** A node that answers every read with a MiB, as the leader or through who leads. The leader, n1, has a port for nodes only. */
+/**
+ * A node that responds to every read with 1 MiB, as leader or through the leader. The leader, n1, has only a peer
+ * port.
+ */
 async function node(
   id: string,
   peers: ReadonlyMap<string, string>,
@@ -213,7 +216,8 @@ describe("a follower's client that requests forwarding", () => {
       client.read(id)
       await new Promise(setImmediate)
     }
-    // The leader keeps 16 MiB for a stream and refuses what goes beyond; the follower on the way keeps next to nothing.
+    // The leader buffers 16 MiB per stream and refuses anything beyond that. The relaying follower buffers almost
+    // nothing.
     client.stream.resume()
     await client.until(() => client.answered.length === ids.length)
     assert.deepEqual(client.answered, ids)

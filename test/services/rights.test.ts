@@ -17,7 +17,7 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 import { until } from '../support/until.ts'
 import { LEASE, type Need, REQUESTS } from './support/requests.ts'
 
-/** The users of the test, and what they may do with the keys `a/…`. */
+/** The test users, and their permissions on the keys `a/…`. */
 const USERS: Readonly<Record<string, readonly Need[]>> = {
   nobody: ['user'],
   reader: ['user', 'read'],
@@ -75,7 +75,7 @@ describe("user permissions", () => {
     await cluster[Symbol.asyncDispose]()
   })
 
-  /** Makes a unary call. Resolves to `ok` or to the error's code and words. */
+  /** Makes a unary call. Resolves to `ok` or to the error's code and message. */
   function ask(address: string, path: string, request: Uint8Array, login?: Login): Promise<string> {
     const channel = new Channel(address, { headers: loginHeaders(login) })
     return new Promise((resolve, reject) => {

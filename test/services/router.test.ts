@@ -36,7 +36,7 @@ const PUT: Operation = { type: 'put', key, value: key }
 
 const commandOf = (operation: Operation): Command => ({ session: 0, sequence: 0, firstUnacked: 0, operation })
 
-/** Notes every response to one request. */
+/** Records every response to one request. */
 class Outcome implements Responder<unknown> {
   readonly responses: string[] = []
   /** As in etcd's API, whose requests are retried most readily. */

@@ -91,7 +91,7 @@ describe("a node's services", () => {
       )
       await new Promise((resolve) => setImmediate(resolve))
     }
-    // What has arrived is read now: each answer has a MiB.
+    // Now read what has arrived. Each response is 1 MiB.
     const kinds = new Map<number, string>()
     await new Promise<void>((resolve, reject) => {
       stream.on('error', reject)
@@ -177,7 +177,7 @@ describe("a node's services", () => {
       stream.resume().end(request)
       await once(stream, 'end')
       assert.equal(said['grpc-status'], String(expected), address)
-      // That of grpc-js has another order.
+      // grpc-js lists these in a different order.
       assert.equal(said['grpc-accept-encoding'], 'identity,gzip,deflate', `grpc-js answers on ${address}`)
       session.destroy()
     }

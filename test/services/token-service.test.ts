@@ -18,7 +18,7 @@ function rightsOf(passwords: Readonly<Record<string, Uint8Array>>, enabled = tru
   return new Rights({ enabled, changes: 1, roles: [], users })
 }
 
-/** A node that only makes tokens. */
+/** A node that only issues tokens. */
 class Issuer {
   standing: { refusal: ErrorDetail | undefined } = { refusal: undefined }
   rights: Rights
@@ -27,7 +27,7 @@ class Issuer {
     this.rights = rights
   }
 
-  /** Resolves to the token and its end, or to the words of the refusal. */
+  /** Resolves to the token and its expiry, or to the error message. */
   ask(asking: Caller, ttlSeconds = 0): Promise<{ token: string; expiresAtMs: number } | string> {
     return new Promise((resolve) => {
       const call: Partial<UnaryCall> = {
@@ -40,7 +40,7 @@ class Issuer {
     })
   }
 
-  /** Resolves to the words of the refusal. */
+  /** Resolves to the error message. */
   async refusalOf(asking: Caller, ttlSeconds = 0): Promise<string> {
     const answer = await this.ask(asking, ttlSeconds)
     return typeof answer === 'string' ? answer : assert.fail('there is a token')

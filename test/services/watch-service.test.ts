@@ -33,14 +33,14 @@ class Setting implements AsyncDisposable {
     this.watches = new Watches({
       mayServe: () => true,
       state: { machine: replica.machine },
-      // Nothing here may need a second try at a later time.
+      // Nothing here may depend on a later retry.
       clock: { ...systemClock(), after: () => ({ cancel() {} }) },
       isCurrent: () => true,
       failed: (error) => assert.fail(String(error)),
     })
   }
 
-  /** @param expiresAtMs the end of the clients' tokens */
+  /** @param expiresAtMs when the clients' tokens expire */
   static async create(expiresAtMs = Infinity): Promise<Setting> {
     const setting = new Setting(await Replica.create())
     const handle = watchHandler({
@@ -57,7 +57,7 @@ class Setting implements AsyncDisposable {
     return setting
   }
 
-  /** Begins a watch of everything. Nothing is read yet. */
+  /** Starts a watch on all keys, without reading from it. */
   async watch(): Promise<ClientHttp2Stream> {
     const { size } = this.watches
     const stream = this.ask()
@@ -65,7 +65,10 @@ class Setting implements AsyncDisposable {
     return stream
   }
 
-  /** Sends the request for a watch. @param follows the cluster that the client follows; empty for any */
+  /**
+   * Sends a watch request.
+   * @param follows the cluster that the client follows; empty for any
+   */
   ask(follows?: Uint8Array): ClientHttp2Stream {
     const headers = { ':method': 'POST', ':path': watchMethod.path, 'content-type': 'application/grpc' }
     const stream = this.#client.request(headers)
@@ -82,7 +85,7 @@ class Setting implements AsyncDisposable {
   }
 }
 
-/** Reads a watch. Returns the revisions as they come. */
+/** Reads a watch. Returns an array that fills with revisions as they arrive. */
 function revisionsOf(watch: ClientHttp2Stream): number[] {
   const got: number[] = []
   read(watch, ({ events }) => got.push(...events.map(({ entry }) => entry.modRevision)))
@@ -102,7 +105,7 @@ describe("the watch service", { timeout: 20_000 }, () => {
     await using setting = await Setting.create()
     await setting.watch()
     const got = revisionsOf(await setting.watch())
-    // Together, this is more than may wait for a client.
+    // In total, this exceeds a client's backlog limit.
     const value = 'x'.repeat(500_000)
     const revisions = Array.from({ length: 40 }, (_, i) => i + 2)
     for (const revision of revisions) {

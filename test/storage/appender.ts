@@ -1,5 +1,5 @@
-// A process that appends to the log of a data directory until it is killed, and says so: a line "try" with
-// what the log will end with before each append, and a line "done" with the same after it.
+// A process that appends to a data directory's log until it is killed. It prints a "try" line with the log's new end
+// before each append, and a matching "done" line after it.
 import { writeSync } from 'node:fs'
 import { systemClock } from '../../src/clock.ts'
 import { openDataDirectory } from '../../src/storage/data-directory.ts'
@@ -16,7 +16,7 @@ const found = await directory.logStore.open({ tailBytes: 0, anchorIndex: 0 })
 let last = found.last
 let term = found.hardState.currentTerm
 for (let count = 1; ; count++) {
-  // Now and then an election, with the entries of a deposed leader replaced.
+  // Occasionally simulate an election that replaces a deposed leader's entries.
   let hardState
   if (count % 5 === 0) hardState = { currentTerm: ++term, votedFor: `n${1 + (term % 3)}` }
   let from = last

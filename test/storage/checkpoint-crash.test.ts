@@ -11,13 +11,13 @@ import { outsidePromises } from '../../campaigns/sim/engine/microtasks.ts'
 import type { Process } from '../../campaigns/sim/engine/process.ts'
 import { Machine } from './machine.ts'
 
-/** So small that every change is a piece of its own. */
+/** Small enough that every change is its own batch. */
 const PIECE_BYTES = 1
 const KEYS = 40
 
 /**
- * Entries up to a first checkpoint, and from there to a second: keys that are made, changed and deleted, by sessions too,
- * and compactions.
+ * The entries before a first checkpoint and between it and a second: creates, updates and deletes, with and without
+ * sessions, and compactions.
  */
 function entries(seed: number): { first: LogEntry[]; second: LogEntry[] } {
   const dice = Dice.of(seed, 'entries')
@@ -33,7 +33,7 @@ function entries(seed: number): { first: LogEntry[]; second: LogEntry[] } {
       sequence++
       return log.command(operation, opening.index, sequence, Math.max(1, sequence - 5))
     })
-  // A short first part leaves keys that are new in the second; none leaves a store without any checkpoint.
+  // With a short first part, some keys are new in the second. With an empty one, the store has no checkpoint.
   const first = [opening, ...some(dice.below(3) === 0 ? dice.below(10) : 150)]
   first.push(log.command({ type: 'compact', revision: Math.ceil(first.length * 0.7) }))
   return { first, second: some(200) }
@@ -45,12 +45,12 @@ async function open(disk: Disk, process: Process): Promise<[LevelStateStore, KvS
   return [store, await KvStateMachine.restore(store)]
 }
 
-/** Applies and checkpoints. Closes the store where the whole of it is done. */
+/** Applies and checkpoints. Closes the store if everything completes. */
 async function advance(disk: Disk, process: Process, ...parts: LogEntry[][]): Promise<string> {
   const [store, machine] = await open(disk, process)
   for (const part of parts) {
     for (const entry of part) if (entry.index > machine.applied.index) machine.apply(entry)
-    // So the second checkpoint moves and deletes rows, too.
+    // This makes the second checkpoint move and delete rows too.
     while (machine.tidy());
     const checkpoint = machine.freeze()
     if (checkpoint === undefined) continue
@@ -61,13 +61,13 @@ async function advance(disk: Disk, process: Process, ...parts: LogEntry[][]): Pr
   return machine.stateHash()
 }
 
-/** More steps of the disk than any run has. */
+/** More disk steps than any run takes. */
 const NEVER = 1e6
 
-/** How often a store was found with rows cleaned away. */
+/** How often a store was found with rows cleaned up. */
 let cleaned = 0
 
-/** What the store holds: the hash of every row, which has to be that of the record about it all. */
+/** Returns the hash of all rows in the store, which must match the hash in the meta record. */
 async function held(disk: Disk, process: Process): Promise<string> {
   const [store, machine] = await open(disk, process)
   const hash = await hashOf(store, machine)
@@ -101,12 +101,12 @@ function crashes(): void {
 
     const machine = new Machine(seed)
     if (!isFirst) machine.run((...on) => advance(...on, first))
-    // Every other crash is near the end, where it is decided whether the checkpoint counts.
+    // Every other crash is near the end, where the checkpoint is committed.
     machine.temper.crashIn = seed % 2 === 0 ? 1 + ((seed * 31) % steps) : steps + 3 - (seed % 11)
     const done = machine.run((...on) => advance(...on, ...parts))
     machine.end(seed % 3 > 0)
     if (seed % 4 === 0) {
-      // Cut off once more, while what was cut off is taken back.
+      // Crash again while the interrupted checkpoint is being rolled back.
       machine.temper.crashIn = 1 + (seed % 3)
       machine.run(held)
       machine.end(seed % 3 > 0)

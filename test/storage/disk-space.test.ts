@@ -7,7 +7,7 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 const GIB = 1024 ** 3
 
 describe("free disk space", () => {
-  /** A disk of 100 GiB with 10 GiB left, in blocks of 4 KiB that are sent 256 at a time, as on the mounts of Docker Desktop. */
+  /** A 100 GiB disk with 10 GiB free, with 4 KiB blocks transferred 256 at a time, as on Docker Desktop mounts. */
   const mount = { bsize: 1024 ** 2, blocks: (100 * GIB) / 4096, bavail: (10 * GIB) / 4096 }
   const right = { freeBytes: 10 * GIB, totalBytes: 100 * GIB }
 

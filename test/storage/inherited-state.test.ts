@@ -19,7 +19,7 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 const clock = systemClock({ keepAlive: true })
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex')
 
-/** Restores a backup as a cluster of n1. Resolves to the revision at which it begins. */
+/** Restores a backup as a cluster with only n1. Resolves to its starting revision. */
 async function restore(file: Uint8Array, directory: string, clusterName: string): Promise<number> {
   const nodes = [{ id: 'n1', directory }]
   async function* source(): AsyncGenerator<Uint8Array> {
@@ -44,7 +44,7 @@ async function backupOf(directory: string): Promise<Buffer> {
   return Buffer.concat(pieces)
 }
 
-/** What a state says of the clusters before it, and of a key at some revisions. */
+/** Returns a state's ancestor clusters, and a key's value at the given revisions. */
 async function look(directory: string, revisions: readonly number[] = []) {
   const disk = await NodeDisk.open(directory)
   const { clusterName } = await inspectIdentity(disk)

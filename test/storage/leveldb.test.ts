@@ -226,7 +226,7 @@ describe("a LevelDB database", () => {
   it("is damaged if a write-ahead file does not continue where the previous one ended", async () => {
     const directory = await makeDatabase()
     const file = fileOf(directory, /log$/)
-    // LevelDB went on in a second file when the first was full; then the end of the first is lost.
+    // LevelDB switched to a second file when the first was full, and then the end of the first was lost.
     const [first] = /\d+/.exec(file.slice(directory.length))!
     const second = join(directory, `${String(Number(first) + 7).padStart(6, '0')}.log`)
     const bytes = readFileSync(file)

@@ -38,7 +38,7 @@ async function ready(store: LevelLogStore): Promise<void> {
     await new Promise((resolve) => setImmediate(resolve))
 }
 
-/** Cuts the log behind entry 12, a record at a time. */
+/** Trims the log through entry 12, one record at a time. */
 async function cut(store: LevelLogStore): Promise<void> {
   for (const upTo of [4, 8, 12]) {
     store.cut(store.cutPoint(upTo, 0)!)
@@ -47,7 +47,7 @@ async function cut(store: LevelLogStore): Promise<void> {
   }
 }
 
-/** Runs `change` on a disk that ends after each number of steps in turn, and looks at what is there afterwards. */
+/** Runs `change` on a disk that crashes after each possible number of steps, and checks what remains. */
 async function crashAnywhere(
   change: (store: LevelLogStore) => Promise<void>,
   look: (found: Awaited<ReturnType<LevelLogStore['open']>>, crashed: boolean) => void,
@@ -104,7 +104,7 @@ describe("a trimmed log (§5)", () => {
       store.cut(store.cutPoint(end.index, 20_000) ?? LOG_START)
       most = Math.max(most, store.bytes)
     }
-    // An append comes at once after the one before it: a piece is ready for every second one.
+    // Appends come back to back, so a trim batch is ready for every second one.
     assert.ok(most < 40_000, `${most} bytes`)
     await store.close()
   })

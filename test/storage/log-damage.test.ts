@@ -17,7 +17,7 @@ import { MemoryDisk } from '../support/memory-disk.ts'
 const OPTIONS = { createIfMissing: true, writeBufferSize: 1 << 20, cacheSize: 1 << 20 }
 const ALL = { tailBytes: 1 << 20, anchorIndex: 0 }
 
-// Records 1-4 of term 1, 5-8 of term 2 and 9-12 of term 2; batches 2, 3, 4, after batch 1 that made the log.
+// Records 1-4 in term 1, 5-8 and 9-12 in term 2, written as batches 2, 3 and 4. Batch 1 created the log.
 const FIRST = commands(LOG_START, 1, 4)
 const LOG = [...FIRST, ...commands(positionAt(FIRST, 4), 2, 8)]
 
@@ -31,7 +31,7 @@ async function storeOn(disk: MemoryDisk, through: FailingDisk | MemoryDisk = dis
   return new LevelLogStore({ database, mark: await Mark.open(through), path: disk.path })
 }
 
-/** A log of twelve entries, closed, with what `damage` did to it. */
+/** A closed log of twelve entries, modified by `damage`. */
 async function logWith(damage: (parts: Parts) => Promise<void>): Promise<MemoryDisk> {
   const disk = new MemoryDisk()
   const store = await storeOn(disk)
@@ -83,14 +83,14 @@ async function breakSlot(disk: MemoryDisk, slot: number): Promise<void> {
   await disk.replaceFile('mark', content)
 }
 
-/** Entry 9, with which a newer version allows what this one does not know. */
+/** Entry 9, with which a newer version enables a feature level that this one does not support. */
 function entryOfNewLevel(): Uint8Array {
   const data = encodeFeatureLevel(NEWEST_LEVEL + 1)
   const [entry] = sealEntries(positionAt(LOG, 8), 2, [{ kind: EntryKind.FeatureLevel, data }])
   return entry!.encoded
 }
 
-/** Entry 9, whole, but of a kind that only a newer version knows. */
+/** Entry 9, intact but of a kind that only a newer version knows. */
 function entryOfNewKind(): Uint8Array {
   const previous = positionAt(LOG, 8)
   const [entry] = sealEntries(previous, 2, [{ kind: EntryKind.NoOp, data: new Uint8Array(0) }])

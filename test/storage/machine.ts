@@ -5,7 +5,7 @@ import { Events } from '../../campaigns/sim/engine/events.ts'
 import { runMicrotasks } from '../../campaigns/sim/engine/microtasks.ts'
 import { Process } from '../../campaigns/sim/engine/process.ts'
 
-/** A simulated machine whose processes can be cut off, with its power or without. */
+/** A simulated machine whose processes can be killed, with or without a power loss. */
 export class Machine {
   readonly events = new Events()
   readonly temper: DiskTemper
@@ -25,14 +25,14 @@ export class Machine {
     return this.#process
   }
 
-  /** Runs until the work is done, or the process is dead. Undefined: it is dead. */
+  /** Runs until the work completes or the process dies. Returns undefined if it died. */
   run<T>(work: (disk: CopyingDisk, process: Process) => Promise<T>): T | undefined {
     let done: { value: T } | { error: unknown } | undefined
     work(this.disk.mount(this.#process), this.#process).then(
       (value) => (done = { value }),
       (error: unknown) => (done = { error }),
     )
-    // The work may begin with something that takes no time.
+    // The work may start with a step that takes no time.
     runMicrotasks()
     while (done === undefined && this.#process.alive) if (!this.events.next(Infinity)) break
     if (done === undefined) return undefined
@@ -40,7 +40,7 @@ export class Machine {
     return done.value
   }
 
-  /** Ends the process, and takes the machine's power where it is told to. */
+  /** Kills the process, and cuts the machine's power if `power` is set. */
   end(power: boolean): void {
     this.#process.kill()
     this.disk.crash(power)

@@ -32,7 +32,7 @@ const answers = JSON.parse(recorded(2, 'cluster-answers.json').toString()) as An
 
 type Content = ReadonlyMap<string, Uint8Array | readonly [Uint8Array, Uint8Array][]>
 
-/** The files and the rows of the databases of node n1. */
+/** The files and database rows of node n1. */
 async function contentOf(name: 'cluster' | 'young'): Promise<Content> {
   const content = new Map<string, Uint8Array | [Uint8Array, Uint8Array][]>()
   const dir = temporaryFolder()
@@ -69,7 +69,7 @@ async function fill(disk: Disk, content: Content): Promise<void> {
   }
 }
 
-/** Starts n1 as far as its data goes, and returns what it finds. */
+/** Loads n1's data as at startup, and returns the result. */
 async function load(disk: Disk, { clock }: Pick<Process, 'clock'>, flags = {}) {
   const { config } = resolveConfig({ flags: { id: 'n1', clusterName: 'recorded', peers: PEERS, ...flags } })
   const { directory, machine, recovered } = await loadReplica(config, {
@@ -192,7 +192,7 @@ describe("the conversion of a state with history packs", () => {
     let refused = 0
     for (const row of rows) {
       const [key, value] = row
-      // Nobody needs the lines about packs, nor a pack from before the compaction.
+      // Pack index lines are not needed, nor are packs from before the compaction.
       if (key[0] === OldPrefix.PackLine) continue
       if (key[0] === OldPrefix.Pack && readPack(key, value).at(-1)!.revision <= compactedRevision) continue
       const flipped = Uint8Array.from(value)
@@ -236,7 +236,7 @@ describe("the conversion of a state with history packs", () => {
     }
     const packKey = numberedKey(OldPrefix.Pack, next)
     const lineKey = numberedKey(OldPrefix.PackLine, next)
-    // The pack is there, and some of the keys that it tells of.
+    // The pack was written, along with some of the keys that it refers to.
     const unfinished = [
       [packKey, sealedRecord(packKey, pack.finish())],
       [lineKey, sealedRecord(lineKey, Buffer.alloc(0))],

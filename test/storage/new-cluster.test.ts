@@ -31,7 +31,7 @@ function command(key: string, value: string): Proposal {
   return { kind: EntryKind.Command, data }
 }
 
-/** The directory of a follower whose checkpoint lacks the last entries, among them one with other members. */
+/** Fills the directory of a follower whose checkpoint lacks the last entries, including a membership change. */
 async function fill(disk: Disk, process: Process): Promise<void> {
   const { directory, machine } = await load(disk, process)
   const { logStore, stateStore } = directory
@@ -61,7 +61,7 @@ async function force(disk: CopyingDisk, { clock }: Process): Promise<true> {
   return true
 }
 
-/** What a node finds that starts on the directory, with the flags that it has always had. */
+/** Returns what a node finds when it starts on the directory with its original flags. */
 async function look(disk: Disk, process: Process, peers?: string) {
   const { directory, machine, members, recovered } = await load(disk, process, peers)
   const { identity, starts } = directory
@@ -86,11 +86,11 @@ function isNewCluster(found: Found, before: Found): void {
   assert.notEqual(found.clusterId, before.clusterId)
   assert.notEqual(identity.incarnation, before.identity.incarnation)
   assert.equal(found.recovered.last.term, 3)
-  // No session of the new cluster gets the id of one that the old cluster opened later.
+  // No session in the new cluster reuses the ID of one that the old cluster opened later.
   assert.ok(found.recovered.last.index > 2 ** 40)
 }
 
-/** Makes a new cluster, cut off at one step of the disk after the other. */
+/** Creates a new cluster, crashing at each disk step in turn. */
 function crashes(): Record<string, number> {
   const outcomes = { before: 0, between: 0, after: 0 }
   const first = new Machine(0)

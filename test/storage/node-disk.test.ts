@@ -24,12 +24,12 @@ describe('NodeDisk', () => {
   before(async () => (base = temporaryFolder()))
   const newPath = () => join(base, String(++count), 'data')
 
-  // The first: nothing before it may have begun the second copy's thread.
+  // This test must run first, before anything starts the second copy's thread.
   it(
     "starts an extra thread for the log, but not for other databases",
     { skip: process.platform !== 'linux' },
     async () => {
-      /** How many threads this process has when the database has written and sorted something. */
+      /** Returns this process's thread count after the database has written and compacted some data. */
       const threadsWith = async (name: string): Promise<number> => {
         const disk = await NodeDisk.open(newPath())
         const database = await disk.openDatabase(name, OPTIONS)
@@ -59,7 +59,7 @@ describe('NodeDisk', () => {
         const { last, hardState } = await directory.logStore.open({ tailBytes: 0, anchorIndex: 0 })
         await directory.close()
         const found = `${last.index} ${last.term} ${last.checksum} ${hardState.currentTerm}`
-        // The append that was under way may be there or not; the chained checksum stands for the whole log.
+        // The in-flight append may or may not be there. The chained checksum covers the whole log.
         assert.ok(found === acknowledged || found === tried, `${found}: neither ${acknowledged} nor ${tried}`)
       }
     },
@@ -165,7 +165,7 @@ describe("disk failures", () => {
   })
 })
 
-/** Runs the appender, kills it at some moment after so many acknowledgements, and gives all that it said. */
+/** Runs the appender, kills it some time after the given number of acknowledgments, and returns its output. */
 async function appendUntilKilled(path: string, acknowledgements: number): Promise<string[]> {
   const child = spawn(process.execPath, [...RUN_TYPESCRIPT, APPENDER, path], {
     stdio: ['ignore', 'pipe', 'inherit'],

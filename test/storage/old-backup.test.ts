@@ -15,7 +15,7 @@ import { recorded } from '../recorded/recording.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { MemoryDisk } from '../support/memory-disk.ts'
 
-/** The state machine on what a backup restores. */
+/** Restores a backup and opens a state machine on it. */
 async function restored(file: Buffer): Promise<{ store: LevelStateStore; machine: KvStateMachine }> {
   const disk = new MemoryDisk()
   const clock = new ManualClock({ realTurns: true })

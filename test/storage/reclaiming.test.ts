@@ -10,7 +10,7 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 const MB = 1_000_000
 const ROW = 10_000
 
-/** Rows that come and go in a database on this machine's disk. */
+/** Adds and deletes rows in a database on the real disk. */
 class Rows {
   readonly database: Database
   readonly #sizes = new RowSizes()
@@ -69,7 +69,7 @@ class Rows {
     }
   }
 
-  /** Rows that are there are as they were written, and take no more than they need and `moreBytes`. */
+  /** Checks that the remaining rows are unchanged and use at most `moreBytes` more than they need. */
   async check(moreBytes: number): Promise<void> {
     const found: number[] = []
     const iterator = this.database.iterator({ gte: numberedKey(Prefix.Row, 0) })

@@ -41,7 +41,7 @@ describe('recovery', () => {
     return directory
   }
 
-  /** A node whose log begins after `index`, and whose state is damaged. */
+  /** A node whose log starts after `index`, and whose state is damaged. */
   async function withCutLog(index: number): Promise<string> {
     const directory = fresh()
     const loaded = await load(directory)
@@ -69,7 +69,7 @@ describe('recovery', () => {
     writeFileSync(table, bytes)
   }
 
-  /** Another node's state, once that has applied everything up to `index` of the log that it has with `more` entries. */
+  /** Another node's state after applying up to `index` of its log, which has `more` additional entries. */
   async function peerState(index = Infinity, more = 0): Promise<ForeignState & { readonly hash: string }> {
     const loaded = await load(fresh())
     await replay(loaded, index)
@@ -217,7 +217,7 @@ describe('recovery', () => {
     })
     assert.deepEqual(readdirSync(directory), names)
     assert.deepEqual(await contentOf(directory), whole)
-    // In the place of another node's damaged state it is the whole state.
+    // When it replaces another node's damaged state, it is the complete state.
     const other = await withCutLog(200)
     await rebuild(other, (disk, log) => rebuildFromPeer(disk, CLOCK, log, state))
     assert.equal((await contentOf(other)).state, whole.state)

@@ -38,7 +38,7 @@ async function build(disk: Disk, process: Process): Promise<void> {
 async function stateHashOf(disk: Disk, process: Process, name: string): Promise<string> {
   const store = new LevelStateStore({ disk, name, clock: process.clock, createIfMissing: false })
   await store.open()
-  // Of every row, not what the record about it all says.
+  // Hash the actual rows rather than trust the meta record.
   const hash = await hashOf(store, await KvStateMachine.restore(store))
   await store.close()
   return hash
@@ -51,7 +51,7 @@ async function emptyHash(): Promise<string> {
   return (await KvStateMachine.restore(store)).stateHash()
 }
 
-/** Builds a state again and again, cut off at another step each time. */
+/** Builds a state repeatedly, crashing at a different step each time. */
 function crashes(empty: string): void {
   let finished = 0
   let cut = 0
@@ -69,7 +69,7 @@ function crashes(empty: string): void {
     try {
       found = machine.run((disk, process) => stateHashOf(disk, process, 'state-2'))
     } catch (error) {
-      // An empty database is a state that has applied nothing: then nothing was built there yet.
+      // An empty database is a state that has applied nothing, which means that nothing was built there yet.
       assert.ok(error instanceof DamagedDataError, String(error))
     }
     if (done === true) finished++

@@ -44,7 +44,10 @@ class Machine {
     succeeded(this.machine.apply(this.log.command(put(key, value), session, sequence, sequence)))
   }
 
-  /** Some of everything: keys, a value that fills several chunks, a tombstone, history, a session with an answer. */
+  /**
+   * Writes some of everything: keys, a value that spans several chunks, a tombstone, history, and a session with a
+   * response.
+   */
   async fill(): Promise<void> {
     const session = succeeded(this.machine.apply(this.log.open())).session
     for (let i = 0; i < 2500; i++) this.put(`key ${i}`, `value ${i}`)
@@ -88,7 +91,7 @@ function levelStore(disk: Disk, name: string, createIfMissing: boolean): LevelSt
   return new LevelStateStore({ disk, name, clock, createIfMissing })
 }
 
-/** A machine on a disk in memory, filled, and all chunks of its snapshot. */
+/** Returns a filled machine on an in-memory disk, and all chunks of its snapshot. */
 async function filled(): Promise<{
   disk: MemoryDisk
   source: Machine
@@ -315,7 +318,7 @@ describe('building a state from a snapshot', () => {
     const { disk, meta, chunks } = await filled()
     const builder = await createSnapshotBuilder({ disk, name: 'state-2', clock, meta })
     await addAll(builder, chunks)
-    // The last batch is still on its way to the disk: it may arrive.
+    // The last batch is still in flight and may reach the disk.
     for (let turn = 0; turn < 1000; turn++) await new Promise((resolve) => setImmediate(resolve))
     disk.crash()
     const left = levelStore(disk, 'state-2', false)

@@ -14,7 +14,7 @@ const CHROMIUM =
 export const NO_BROWSER =
   CHROMIUM === undefined && 'NO BROWSER: install Chromium, or name it in BALSA_CHROMIUM'
 
-/** Starts a headless Chromium, in which names that end in `.test` lead to loopback, and no others lead anywhere. */
+/** Starts a headless Chromium in which `.test` names resolve to loopback and no other names resolve. */
 export function launchBrowser(): Promise<Browser> {
   if (NO_BROWSER) throw new Error(NO_BROWSER)
   const names = 'MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost'
@@ -61,7 +61,7 @@ export async function openConsole(
 export async function assertAccessible(page: Page): Promise<void> {
   await page.evaluate(axe.source)
   for (const colorScheme of ['dark', 'light'] as const) {
-    // In the middle of a transition, contrast would be a matter of chance.
+    // During a transition, contrast would be unpredictable.
     await page.emulateMedia({ colorScheme, reducedMotion: 'reduce' })
     const violations = await page.evaluate<axe.Result[]>('axe.run().then((results) => results.violations)')
     const serious = violations.filter(({ impact }) => impact === 'serious' || impact === 'critical')

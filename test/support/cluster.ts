@@ -15,7 +15,7 @@ export interface ClusterOptions {
   readonly nodes?: number
   readonly heartbeatMs?: number
   readonly electionMs?: number
-  /** More flags of `serve`, for all nodes, with their values. */
+  /** Additional `serve` flags and their values, for all nodes. */
   readonly flags?: Flags
   /** For all connections to the nodes. Default: no TLS. */
   readonly tls?: TlsOptions
@@ -24,20 +24,20 @@ export interface ClusterOptions {
 /** Flags of `serve` with their values, such as `{ '--election-ms': '500' }`. */
 export type Flags = Readonly<Record<string, string>>
 
-/** What a node's process runs under. */
+/** The environment of a node's process. */
 export interface Surroundings {
-  /** A program with its arguments that runs the node in its place, such as a tracer. */
+  /** A wrapper program and its arguments, such as a tracer, that runs the node. */
   readonly under?: readonly string[]
   readonly env?: Readonly<Record<string, string>>
 }
 
-/** How a node's process ended. */
+/** How a node's process exited. */
 export interface Ended {
   readonly code: number | null
   readonly signal: NodeJS.Signals | null
 }
 
-/** A node as a real process, in a directory and on ports that stay its own when it is started again, unless it moves. */
+/** A node in a real process. It keeps its directory and ports across restarts, unless it is moved. */
 export class TestNode {
   readonly id: string
   readonly dataDir: string
@@ -57,8 +57,8 @@ export class TestNode {
   }
 
   /**
-   * Moves it to other ports. It says so when it is started; the flags of the other nodes stay as they are.
-   * @param onlyForClients leaves the port for nodes as it is
+   * Moves the node to new ports, which it announces when it starts. The other nodes' flags are unchanged.
+   * @param onlyForClients keeps the peer port unchanged
    */
   async move({ onlyForClients = false } = {}): Promise<void> {
     const [client, peer] = await reservePorts(2)
@@ -66,7 +66,7 @@ export class TestNode {
     if (!onlyForClients) this.peerAddress = `127.0.0.1:${peer!}`
   }
 
-  /** Everything that it has logged, over all its starts. */
+  /** Everything that the node has logged, across restarts. */
   get log(): string {
     return this.#log
   }
@@ -75,7 +75,9 @@ export class TestNode {
     return this.#process !== undefined
   }
 
-  /** Starts its process, which ends with the test's, however that ends. `flags` go before its own. */
+  /**
+   * Starts the node's process, which always exits with the test process. `flags` take precedence over the node's own.
+   */
   start(flags: Flags = {}, { under = [], env = {} }: Surroundings = {}): void {
     assert.equal(this.#process, undefined, `${this.id} runs already`)
     const own = {
@@ -112,19 +114,19 @@ export class TestNode {
     this.#process.kill(name)
   }
 
-  /** kill -9, and its end. */
+  /** Sends SIGKILL and waits for the process to exit. */
   async kill(): Promise<void> {
     this.signal('SIGKILL')
     await this.#ended
   }
 
-  /** Asks it to stop. */
+  /** Stops the node gracefully. */
   async stop(): Promise<Ended> {
     this.signal('SIGTERM')
     return this.#ended!
   }
 
-  /** How its process ended or will end. */
+  /** Resolves when the process exits. */
   get ended(): Promise<Ended> {
     assert.ok(this.#ended, `${this.id} was never started`)
     return this.#ended
@@ -172,8 +174,8 @@ export class TestCluster implements AsyncDisposable {
   }
 
   /**
-   * A cluster that has a leader, which all nodes follow, and in which all features are in force: a majority elects one before the
-   * last node is up, and the features wait for all.
+   * Starts a cluster and waits until all nodes follow a leader and all features are enabled. A majority can elect a
+   * leader before the last node is up, but features need every node.
    */
   static async start(options: ClusterOptions = {}): Promise<TestCluster> {
     const cluster = await TestCluster.create(options)
@@ -186,18 +188,18 @@ export class TestCluster implements AsyncDisposable {
       await cluster.converged()
       return cluster
     } catch (error) {
-      // Nobody else could end it, and its nodes would keep the test's process alive.
+      // The caller cannot dispose of it, and its nodes would keep the test process alive.
       await cluster[Symbol.asyncDispose]()
       throw error
     }
   }
 
-  /** All nodes, also those that have joined later. */
+  /** All nodes, including those that joined later. */
   get nodes(): readonly TestNode[] {
     return this.#nodes
   }
 
-  /** Starts a new node that joins the cluster by way of `host`. */
+  /** Starts a new node that joins the cluster through `host`. */
   async join(id: string, host: TestNode, flags: Flags = {}): Promise<TestNode> {
     const [client, peer] = await reservePorts(2)
     const own = { ...this.#flags, '--join': host.clientAddress, ...flags }
@@ -213,7 +215,7 @@ export class TestCluster implements AsyncDisposable {
     return node
   }
 
-  /** Forgets a node that is no member any more, and kills it. */
+  /** Kills and forgets a node that is no longer a member. */
   async leave(node: TestNode): Promise<void> {
     this.#nodes = this.#nodes.filter((other) => other !== node)
     if (node.running) await node.kill()
@@ -230,7 +232,7 @@ export class TestCluster implements AsyncDisposable {
     return this.nodes.filter((node) => node.id !== id)
   }
 
-  /** A client of its own, closed with the cluster. By default it knows all nodes. */
+  /** Creates a client that is closed with the cluster. By default it knows all nodes. */
   client(options: { nodes?: readonly TestNode[]; timeoutMs?: number } = {}): BalsaClient {
     const endpoints = (options.nodes ?? this.nodes).map(({ clientAddress }) => clientAddress)
     const client = new BalsaClient({ endpoints, timeoutMs: options.timeoutMs ?? 10_000, tls: this.#tls })
@@ -238,7 +240,7 @@ export class TestCluster implements AsyncDisposable {
     return client
   }
 
-  /** What each node says of itself; those that do not answer are left out. */
+  /** Each node's own status. Unreachable nodes are omitted. */
   async statuses(): Promise<NodeStatus[]> {
     const client = new BalsaClient({
       endpoints: this.nodes.map(({ clientAddress }) => clientAddress),
@@ -250,8 +252,8 @@ export class TestCluster implements AsyncDisposable {
   }
 
   /**
-   * The node that leads and that a majority follows, in a term above `afterTerm`: the newest, where an old
-   * leader still thinks that it leads.
+   * Waits for a leader that a majority follows, in a term above `afterTerm`. Returns the newest if an old leader has
+   * not stepped down yet.
    */
   async leader(afterTerm = 0): Promise<TestNode> {
     return this.until('a leader', async () => {
@@ -269,7 +271,7 @@ export class TestCluster implements AsyncDisposable {
     return Math.max(...(await this.statuses()).map((status) => status.term ?? 0))
   }
 
-  /** All nodes that run have applied the same, and all of it. Resolves to the common state hash. */
+  /** Waits until all running nodes have applied the entire log. Resolves to their common state hash. */
   async converged(): Promise<string | null> {
     return this.until('all nodes to agree', async () => {
       const running = this.nodes.filter((node) => node.running).length
@@ -289,7 +291,7 @@ export class TestCluster implements AsyncDisposable {
     })
   }
 
-  /** Asks again until there is an answer. Fails with the nodes' logs when that takes longer than anything here should. */
+  /** Polls until there is a result. On timeout, fails with the nodes' logs. */
   until<T>(what: string, ask: () => Promise<T | undefined | false> | T | undefined | false): Promise<T> {
     return until(what, ask, {
       evidence: () => this.nodes.map(({ id, log }) => `\n--- ${id}\n${log.slice(-4000)}`).join(''),

@@ -8,7 +8,7 @@ import {
 import type { Write } from '../../src/raft/boundary.ts'
 import { sealEntries } from '../../src/wire/entry.ts'
 
-/** `count` commands of one term after `previous`, with data that says where they stand. */
+/** `count` commands in one term after `previous`, each with data that identifies its position. */
 export function commands(previous: LogPosition, term: number, count: number, bytes = 0): readonly LogEntry[] {
   const proposals = Array.from({ length: count }, (_, i) => ({
     kind: EntryKind.Command,
@@ -23,13 +23,13 @@ export function endOf(entries: readonly LogEntry[]): LogPosition {
   return last === undefined ? LOG_START : { index: last.index, term: last.term, checksum: last.checksum }
 }
 
-/** The position of the entry with this index, of entries that begin at 1. */
+/** The position of the entry with this index, in a list that starts at index 1. */
 export function positionAt(entries: readonly LogEntry[], index: number): LogPosition {
   const entry = entries[index - 1]
   return entry === undefined ? LOG_START : { index, term: entry.term, checksum: entry.checksum }
 }
 
-/** A write of entries. The stores do not look at its id. */
+/** A write of entries. The stores ignore its ID. */
 export function write(entries: readonly LogEntry[], hardState?: HardState): Write {
   return { id: 1, hardState, reset: undefined, entries }
 }

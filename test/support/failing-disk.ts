@@ -7,12 +7,12 @@ import type {
   SlotFile,
 } from '../../src/storage/disk.ts'
 
-/** What a failing disk throws: as if the process had ended there. */
+/** Thrown by a failing disk to simulate a process crash at that point. */
 export class CrashHere extends Error {
   override readonly name = 'CrashHere'
 }
 
-/** A disk that goes on for so many steps and then fails; every change is two steps, before and after it is made. */
+/** A disk that fails after a given number of steps. Every change counts as two steps: before and after it is made. */
 export class FailingDisk implements Disk {
   readonly path: string
   readonly #disk: Disk

@@ -1,6 +1,6 @@
 /**
- * Leaves out every item, and every group of them, without which it still fails.
- * @param fails whether it fails with these items
+ * Minimizes a failing input by removing every item, or group of items, that is not needed for the failure.
+ * @param fails whether the failure occurs with these items
  */
 export async function fewest<T>(
   items: readonly T[],

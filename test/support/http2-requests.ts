@@ -1,14 +1,13 @@
 import { once } from 'node:events'
 import type { ClientHttp2Session, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2'
 
-/** A response that came by HTTP/2. */
 export interface Http2Answer {
   readonly status: number
   readonly headers: IncomingHttpHeaders
   readonly body: Buffer
 }
 
-/** Sends a request by HTTP/2 with Node's own client. */
+/** Sends an HTTP/2 request with Node's built-in client. */
 export async function askByHttp2(
   session: ClientHttp2Session,
   headers: OutgoingHttpHeaders,

@@ -8,16 +8,16 @@ import { reservePorts } from './ports.ts'
 import { temporaryFolder } from './temporary-folder.ts'
 import { until } from './until.ts'
 
-/** Settings of a node, by their names, as they are typed. */
+/** A node's settings by name, as a user would type them. */
 export type Settings = Readonly<Record<string, string>>
 
 export type LiveNode = RunningNode & AsyncDisposable
 
 /**
- * Starts a node in this process: real gRPC, real LevelDB. By default it is a cluster of its own, in a new folder, and
- * elects itself at once.
- * @param log takes the lines that it logs at every log level
- * @param featureLevel the highest one that it knows, like a node of an older release. Default: the newest
+ * Starts a node in this process, with real gRPC and LevelDB. By default it forms a single-node cluster in a new
+ * directory and elects itself immediately.
+ * @param log receives its log lines, at every level
+ * @param featureLevel the highest level that it supports, to imitate an older release. Default: the newest
  */
 export async function startLiveNode(
   settings: Settings = {},
@@ -33,11 +33,11 @@ export async function startLiveNode(
   return Object.assign(node, { [Symbol.asyncDispose]: () => node.stop() })
 }
 
-/** Which member of a cluster a node is to be. */
+/** Identifies a node within its cluster. */
 export interface Membership {
   readonly id: string
   readonly dir: string
-  /** Of all members. */
+  /** The addresses of all members. */
   readonly peers: string
   readonly clusterName: string
 }
@@ -54,13 +54,16 @@ export function startMember(
   return startLiveNode({ ...place, ...times, minFreeBytes: '0', ...settings }, log)
 }
 
-/** `n1=127.0.0.1:PORT,…` with ports on which nobody listens. */
+/** Returns `n1=127.0.0.1:PORT,…` with unused ports. */
 export async function peersOf(count: number): Promise<string> {
   const ports = await reservePorts(count)
   return ports.map((port, i) => `n${i + 1}=127.0.0.1:${port}`).join(',')
 }
 
-/** Resolves when all features are in force at these nodes. That takes a moment, because the leader has to hear from all members. */
+/**
+ * Resolves when all features are enabled on these nodes. This takes a moment, because the leader must contact all
+ * members.
+ */
 export async function allFeatures(nodes: readonly RunningNode[]): Promise<void> {
   await using client = new BalsaClient({ endpoints: nodes.map(({ clientAddress }) => clientAddress) })
   await until('all features', async () => {
@@ -69,7 +72,7 @@ export async function allFeatures(nodes: readonly RunningNode[]): Promise<void> 
   })
 }
 
-/** A cluster in this process, over directories `DIR/n1`, … that may hold something already. */
+/** A cluster in this process, on directories `DIR/n1`, … that may already contain data. */
 export class LiveCluster implements AsyncDisposable {
   readonly nodes: readonly RunningNode[]
   readonly client: BalsaClient
@@ -94,7 +97,7 @@ export class LiveCluster implements AsyncDisposable {
     return cluster
   }
 
-  /** Every node knows the leader: a majority elects one before the last node is up. */
+  /** Waits until every node knows the leader, since a majority can elect one before the last node is up. */
   async #serving(): Promise<void> {
     await until('all nodes to serve', async () => {
       const { nodes } = await this.client.status()

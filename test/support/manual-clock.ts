@@ -1,6 +1,6 @@
 import type { Clock, Timer } from '../../src/clock.ts'
 
-/** A clock that stands still until the test lets time pass. */
+/** A clock that advances only when the test advances it. */
 export class ManualClock implements Clock {
   readonly #realTurns: boolean
   #now = 0
@@ -32,12 +32,12 @@ export class ManualClock implements Clock {
     return this.#timers.length
   }
 
-  /** The timers that are set, in milliseconds from now. */
+  /** The pending timers, in milliseconds from now. */
   get timers(): number[] {
     return this.#timers.map(({ at }) => at - this.#now)
   }
 
-  /** Lets time pass in one leap, and runs the timers that are due by then, at once. */
+  /** Advances time in one jump, and synchronously runs the timers that are due. */
   pass(milliseconds: number): void {
     this.#now += milliseconds
     for (const timer of this.#timers.filter(({ at }) => at <= this.#now)) {
@@ -47,12 +47,12 @@ export class ManualClock implements Clock {
     }
   }
 
-  /** Time that passes within a turn: nothing else runs meanwhile. */
+  /** Advances time within a turn, without running anything. */
   spend(milliseconds: number): void {
     this.#now += milliseconds
   }
 
-  /** Runs what is to run now, and the promises that come of it. */
+  /** Runs the callbacks that are due now, and the promises that they trigger. */
   async settle(): Promise<void> {
     do {
       const due = this.#soon
@@ -62,7 +62,7 @@ export class ManualClock implements Clock {
     } while (this.#soon.length > 0)
   }
 
-  /** Timers that are due at the same moment run in one turn, before what is to run soon. */
+  /** Timers due at the same time run in one turn, before `soon` callbacks. */
   async advance(milliseconds: number): Promise<void> {
     const end = this.#now + milliseconds
     await this.settle()
@@ -84,7 +84,7 @@ export class ManualClock implements Clock {
   }
 }
 
-/** What became of a promise, readable at once. */
+/** A promise's outcome, readable synchronously. */
 export class Outcome<T> {
   value: T | undefined
   error: Error | undefined

@@ -13,8 +13,8 @@ import type {
 } from '../../src/storage/disk.ts'
 
 /**
- * A directory in memory. What is written stays, synced or not, as after a crash of the process. `crash` ends
- * what is open, and everything opened before it fails from then on.
+ * An in-memory directory. Writes persist whether or not they are synced, as after a process crash. After `crash`,
+ * everything that was opened before it fails.
  */
 export class MemoryDisk implements Disk {
   readonly path = 'memory'
@@ -22,7 +22,7 @@ export class MemoryDisk implements Disk {
   readonly #files = new Map<string, Uint8Array>()
   readonly #locks = new Set<string>()
   #life = { over: false }
-  /** What it says is free. */
+  /** The free space to report. */
   freeBytes = 2 ** 40
 
   async openDatabase(name: string, options: DatabaseOptions): Promise<Database> {
@@ -86,12 +86,12 @@ export class MemoryDisk implements Disk {
     return bytes
   }
 
-  /** Removes a file, as an accident would. */
+  /** Removes a file, to simulate accidental loss. */
   removeFile(name: string): void {
     this.#files.delete(name)
   }
 
-  /** The process that had things open is gone. */
+  /** Simulates a crash of the process that has the disk open. */
   crash(): void {
     this.#life.over = true
     this.#life = { over: false }
@@ -107,7 +107,7 @@ function assertAlive(life: Life): void {
   if (life.over) throw new DiskError('this process has crashed')
 }
 
-/** Bytes by bytes, in order: keys as latin1, whose order is that of the bytes. */
+/** A sorted map of bytes to bytes. Keys are latin1 strings, which sort in byte order. */
 class SortedMap {
   readonly values = new Map<string, Uint8Array>()
   #sorted: string[] = []
@@ -155,7 +155,7 @@ class MemoryDatabase implements Database {
     assertAlive(this.#life)
   }
 
-  /** It frees what is deleted at once. */
+  /** Deleted data is freed immediately. */
   async approximateSize(): Promise<number> {
     return 0
   }
@@ -206,7 +206,7 @@ class MemoryDatabase implements Database {
 }
 
 function iteratorOver(map: SortedMap, range: DatabaseRange): DatabaseIterator {
-  // The rows as they are now: an iterator of LevelDB reads a snapshot.
+  // Copy the current rows, because a LevelDB iterator reads from a snapshot.
   const keys = map.keys.filter((key) => inRange(key, range))
   if (range.reverse) keys.reverse()
   const rows = keys.slice(0, range.limit).map((key) => [key, map.values.get(key)!] as const)

@@ -8,11 +8,11 @@ import { until } from './until.ts'
 const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 
 export interface StartedCluster extends AsyncDisposable {
-  /** The address for clients of each node, by its id. */
+  /** Each node's client address, by node ID. */
   readonly addresses: ReadonlyMap<string, string>
 }
 
-/** Runs three nodes as `npm start` does, on free ports. Resolves when one leads. */
+/** Runs three nodes as `npm start` does, on free ports. Resolves once there is a leader. */
 export async function npmStart(env: Readonly<Record<string, string>> = {}): Promise<StartedCluster> {
   const dir = temporaryFolder()
   const child = spawn(process.execPath, [CLI, 'cluster', 'start', '--dir', dir, '--base-port', '0'], {

@@ -1,17 +1,17 @@
 import { createServer } from 'node:net'
 
 /**
- * Between the ports that `cluster start --base-port 0` tries and those that systems take for outgoing connections: what
- * lies here is free unless somebody chose it.
+ * This range lies between the ports that `cluster start --base-port 0` tries and the ephemeral ports, so it is free
+ * unless explicitly used.
  */
 const FIRST = 31_100
 const LAST = 32_766
 
 /**
- * Ports of the loopback address for nodes that are killed and started again. A port that merely was free a moment ago
- * may be another test's by the time a node comes back, and its client then talks to the wrong cluster. So each port
- * is held, for the life of this process, by listening on its odd neighbour.
- * @throws Error where no more are free
+ * Reserves loopback ports for nodes that are killed and restarted. A port that was merely free may belong to another
+ * test by the time a node comes back, and its client would then talk to the wrong cluster. So each port is reserved
+ * for the life of this process by listening on its odd neighbor.
+ * @throws Error if not enough ports are free
  */
 export async function reservePorts(count: number): Promise<number[]> {
   const reserved: number[] = []
@@ -25,7 +25,7 @@ export async function reservePorts(count: number): Promise<number[]> {
   return reserved
 }
 
-/** Whether it was possible to listen there. Once: only to see that nobody else does. */
+/** Returns whether listening on the port succeeded. `once` only checks that the port is free. */
 function listens(port: number, how: 'on' | 'once'): Promise<boolean> {
   return new Promise((resolve) => {
     const server = createServer().unref()

@@ -1,9 +1,9 @@
 import { execFile } from 'node:child_process'
 
-/** Where Go usually is, for shells that do not know. */
+/** Adds Go's usual location, in case it is not on the PATH. */
 const PATH = `${process.env.PATH}:/usr/local/go/bin`
 
-/** How long a program may take, in milliseconds, and how long an installation. */
+/** Timeouts for running a program and for an installation, in milliseconds. */
 const RUN_MS = 30_000
 export const INSTALL_MS = 10 * 60_000
 
@@ -12,7 +12,7 @@ interface RunOptions {
   readonly cwd?: string
   readonly env?: Readonly<Record<string, string>>
   readonly input?: Uint8Array | string
-  /** Whom it runs as. Only root can choose. */
+  /** The user to run as. Requires root. */
   readonly user?: User
 }
 
@@ -21,7 +21,9 @@ export interface User {
   readonly gid: number
 }
 
-/** Runs a program, and resolves to what it prints, one character a byte. Rejects with that if the program fails. */
+/**
+ * Runs a program and resolves to its output, one character per byte. Rejects with the output if the program fails.
+ */
 export function run(file: string, args: readonly string[], options: RunOptions = {}): Promise<string> {
   const { timeoutMs = RUN_MS, cwd, env, input, user } = options
   const how = {
@@ -41,13 +43,13 @@ export function run(file: string, args: readonly string[], options: RunOptions =
         reject(new Error(`${file}: ${why}\n${(stdout + stderr).slice(-2000)}`))
       }
     })
-    // It may end without reading everything.
+    // The program may exit without reading all of its input.
     child.stdin?.on('error', () => {})
     child.stdin?.end(input)
   })
 }
 
-/** Whether a program is here and runs. */
+/** Whether a program is installed and runs. */
 export function isThere(file: string, ...args: string[]): Promise<boolean> {
   return run(file, args).then(
     () => true,

@@ -5,7 +5,7 @@ import { MemoryStateStore } from '../../src/storage/memory-stores.ts'
 import type { BackupHead } from '../../src/wire/cluster.ts'
 import { bytes, LogMaker, put } from '../kv/support.ts'
 
-/** What a node sends for a backup of a small store with a session: revision 4, a key `b` with the lease 7. */
+/** The backup that a node sends for a small store with a session: revision 4, and a key `b` with lease 7. */
 export async function smallCopy(nodeId = 'n1'): Promise<{ head: BackupHead; chunks: readonly Uint8Array[] }> {
   const store = new MemoryStateStore()
   await store.open()

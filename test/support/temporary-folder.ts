@@ -2,14 +2,17 @@ import { chmodSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
-/** Everything that this process makes lies in one place, so that a test cannot forget a part of it. */
+/** All of this process's temporary files are under one directory, so that none are left behind. */
 const OWN = mkdtempSync(join(tmpdir(), 'balsa-test-'))
-// Each folder in it is its owner's alone, unless a test gives it to others.
+// Each subdirectory is private to its owner unless a test opens it up.
 chmodSync(OWN, 0o711)
 // A process that is being killed may still write there.
 process.once('exit', () => rmSync(OWN, { recursive: true, force: true, maxRetries: 5 }))
 
-/** A new folder, which is empty. It is removed when this process ends; what needs much space may remove it before. */
+/**
+ * Creates an empty directory that is removed when this process exits. Tests that use a lot of space may remove it
+ * earlier.
+ */
 export function temporaryFolder(): string {
   return mkdtempSync(join(OWN, '/'))
 }

@@ -6,14 +6,14 @@ const LONGEST_PAUSE_MS = 20
 
 interface UntilOptions {
   readonly patienceMs?: number
-  /** What else the error should tell. */
+  /** Extra detail for the error message. */
   readonly evidence?: () => string
 }
 
 /**
- * Asks again and again until the answer is neither undefined nor false, and resolves to it.
- * @param what is waited for, for the error
- * @throws Error after `patienceMs`, and what `ask` throws at once
+ * Polls until the result is neither undefined nor false, and resolves to it.
+ * @param what the awaited condition, for the error message
+ * @throws Error after `timeoutMs`; errors from `poll` are rethrown immediately
  */
 export async function until<T>(
   what: string,

@@ -6,17 +6,17 @@ import { ManualClock } from '../support/manual-clock.ts'
 
 interface Bench {
   readonly dialer: Dialer
-  /** The attempts that were made so far. */
+  /** The number of attempts so far. */
   readonly attempts: () => number
-  /** The timers that are set, in milliseconds from now. */
+  /** The pending timers, in milliseconds from now. */
   readonly timers: () => number[]
-  /** Lets the attempt that is under way end, `lasted` milliseconds after it was made. */
+  /** Fails the current attempt `lasted` milliseconds after it started. */
   readonly fail: (lasted: number, refused?: boolean) => void
-  /** Lets the timer fire. */
+  /** Fires the timer. */
   readonly fire: () => void
 }
 
-/** A dialer on a clock that stands still, with pauses that are not jittered. */
+/** A dialer on a manual clock, with no backoff jitter. */
 function bench(): Bench {
   const clock = new ManualClock()
   const streams: PeerStream[] = []

@@ -45,7 +45,7 @@ describe('the gRPC transport', () => {
   })
   afterEach(() => lab.close())
 
-  /** A client that speaks for itself, and what it hears. Closed after the test. */
+  /** A raw client that records what it receives. Closed after the test. */
   function rawDialer(
     t: { after(run: () => void): void },
     id: string,
@@ -66,7 +66,7 @@ describe('the gRPC transport', () => {
     return { call, frames, error: () => error }
   }
 
-  /** A server in the place of `id` that does with a stream as it likes. Closed after the test. */
+  /** A server that stands in for `id`, with custom stream handling. Closed after the test. */
   async function rawAcceptor(
     t: { after(run: () => void): void },
     id: string,
@@ -83,7 +83,7 @@ describe('the gRPC transport', () => {
   }
 
   it('carries entries of 4 MiB, and more of them in one call than a frame may hold', async () => {
-    // So patient that a busy machine does not make them lose each other over it.
+    // The timeout is long enough that a busy machine does not disconnect them.
     const n1 = await lab.start('n1', { electionMs: 60_000 })
     const n2 = await lab.start('n2', { electionMs: 60_000 })
     await lab.until('they are connected', () => n1.heard.isConnected('n2') && n2.heard.isConnected('n1'))
@@ -196,9 +196,8 @@ describe('the gRPC transport', () => {
       looks++
       return !n1.heard.isConnected('n2') && !n2.heard.isConnected('n1')
     })
-    // One and a half election time-outs, with 2 ms at the least between looks, and as much again and more. All of it
-    // happens in this process: one that gets no processor for a while does not look meanwhile. gRPC's own time-out
-    // would be 20 s.
+    // 1.5 election timeouts with at least 2 ms between checks, plus a generous margin. Everything runs in this
+    // process, which makes no checks while it is starved of CPU. gRPC's own timeout would be 20 s.
     assert(looks < (5 * ELECTION_MS) / 2, `looked ${looks} times`)
     lab.thaw('n2')
     await lab.until(
@@ -355,7 +354,7 @@ describe('the gRPC transport', () => {
     await lab.start('n2', { incarnation: 4711, admit })
     await lab.start('n1', { incarnation: 4711 })
     const incarnations: (number | undefined)[] = []
-    // A stranger, a node that lost its directory, and one that only knocks.
+    // An unknown node, a node that lost its directory, and one that only knocks.
     for (const [from, to] of [
       ['n7', 'n2'],
       ['n1', 'n2'],

@@ -29,7 +29,7 @@ describe('the gRPC transport between processes', () => {
     await lab.close()
   })
 
-  /** Starts a node as a process and waits until it listens behind its front. */
+  /** Starts a node as a process and waits until it is listening behind its proxy. */
   async function spawnPeer(id: string, ...peers: string[]): Promise<PeerProcess> {
     const child = spawn(process.execPath, [...RUN_TYPESCRIPT, SCRIPT, id, ...peers], {
       stdio: ['pipe', 'pipe', 'inherit'],
@@ -60,7 +60,7 @@ describe('the gRPC transport between processes', () => {
       'it has woken',
       () => n1.heard.isConnected('n2') && second.lines.at(-1) === 'connected n1',
     )
-    // Again and again: a busy machine may make them lose each other once more, and what was on its way is lost.
+    // Keep retrying: a busy machine may disconnect them again, which loses in-flight messages.
     await lab.until('it answers', () => {
       n1.transport.send([heartbeat('n1', 'n2', 2)])
       return n1.heard.messages.length > 0
@@ -89,7 +89,7 @@ describe('the gRPC transport between processes', () => {
 
   it('leaves nothing open that would keep a closed process alive', async () => {
     const n1 = await lab.start('n1')
-    // n2 is connected to n1, waits to dial n3 again, and has heard of n9 nothing yet.
+    // n2 is connected to n1, is waiting to redial n3, and has had no response from n9 yet.
     const n2 = await spawnPeer('n2', 'n1', lab.front('n1').address, 'n3', '127.0.0.1:1', 'n9', '192.0.2.1:1')
     await lab.until(
       'they are connected',

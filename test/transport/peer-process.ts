@@ -1,6 +1,5 @@
-// A node that is a process: `peer-process.ts ID PEER-ID PEER-ADDRESS`. Prints the port on which it listens. It
-// echoes every heartbeat, and ends once everything is closed after a line on its standard input: if something
-// were left open, it would not.
+// Runs a node as a process: `peer-process.ts ID PEER-ID PEER-ADDRESS`. It prints its port and echoes every heartbeat.
+// A line on standard input makes it close everything, and it exits only if nothing is left open.
 import { systemClock } from '../../src/clock.ts'
 import { dialPeers, peerDialOptions } from '../../src/transport/dialing.ts'
 import { StreamTransport } from '../../src/transport/stream-transport.ts'

@@ -8,7 +8,7 @@ import { type WatchRequest, watchResponse } from '../../src/wire/watch.ts'
 import { bytes, inherit, Replica } from '../kv/support.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
-/** A client of a watch: what it was sent, such as `2 a=1`, and `@3` for everything up to 3. */
+/** A watch client that records what it was sent, such as `2 a=1`, or `@3` for progress up to revision 3. */
 class Client {
   user: string | undefined
   readonly got: string[] = []
@@ -37,7 +37,7 @@ class Client {
     this.isOver = true
   }
 
-  /** Returns what has come since the last call. */
+  /** Returns what has arrived since the last call. */
   take(): string[] {
     return this.got.splice(0)
   }
@@ -72,7 +72,7 @@ class Setting {
     return this.replica.machine
   }
 
-  /** A snapshot brings the node to the state of another one. */
+  /** Replaces the node's state with another node's, as a snapshot does. */
   replace(other: Replica): void {
     this.replica = other
     this.watches.stateReplaced()
@@ -243,7 +243,7 @@ describe('watches', () => {
     assert.deepEqual(await outcomes(), [
       ...['4 a=4,@1004', '@1004', 'COMPACTED', 'COMPACTED', 'COMPACTED', '@1004', '@1004'],
     ])
-    // Its log begins again, which is no matter here.
+    // Its log starts over, which does not matter here.
     setting.replica.log.entries.length = setting.machine.applied.index
     setting.put('a', 'new')
     const news = '1005 a=new,@1005'
@@ -290,7 +290,7 @@ describe('watches', () => {
     const first = live.client.got.length
     assert.ok(first > 1000 && first < 8000, `${first} at once`)
     assert.deepEqual([live.client.got.at(-1), live.open.isLive], ['@2', false])
-    // One that comes in between, one that does not read for a while, and a change after the deletion.
+    // One watch that starts midway, one that stops reading for a while, and a change after the deletion.
     const late = setting.watch({ revision: 3 })
     slow.client.congested = true
     setting.put('x', '1')
@@ -328,7 +328,7 @@ describe('watches', () => {
     setting.replica.run({ type: 'compact', revision: 3 })
     setting.watches.applied()
     setting.replica.checkpoint()
-    // Some nodes would have what was replaced, others not any more.
+    // Some nodes would still have the previous values, and others would not.
     setting.replica.cleanUp()
     await setting.clock.settle()
     assert.equal(client.got.at(-1), 'COMPACTED')
@@ -466,7 +466,7 @@ describe('watches', () => {
     const property = fc.asyncProperty(scenario, async (actions) => {
       const setting = await Setting.create()
       const { clock } = setting
-      // Time passes whenever it is read, so that work is interrupted wherever it can be.
+      // Time advances on every clock read, so that work is interrupted at every opportunity.
       let now = 0
       const due: (() => void)[] = []
       clock.now = () => (now += 2)

@@ -26,17 +26,23 @@ import { DECODERS, type Decoder } from './decoders.ts'
 import { crowds, mutated, towers } from './mutations.ts'
 import { RUNS } from './oracle.ts'
 
-/** How often each decoder gets bad input. For a long search: `BALSA_BAD_INPUTS=100000`, which takes new inputs each time. */
+/**
+ * The number of bad inputs per decoder. For a long search, set `BALSA_BAD_INPUTS=100000`, which uses new inputs on
+ * each run.
+ */
 const GIVEN = process.env.BALSA_BAD_INPUTS
 const SEARCH = GIVEN === undefined ? { ...RUNS, numRuns: 40 } : { numRuns: Number(GIVEN) }
 
-/** A message of this many fields may take this much processor time. The largest ones have forty times as many. */
+/** A message with `FIELDS` fields may take `MAX_MS` of CPU time. The largest messages have forty times as many. */
 const FIELDS = 200_000
 const MOST_MS = 500
-/** What is read from them may take this many times their bytes. Lists that are too long are refused, and take nothing. */
+/**
+ * The maximum memory for a decoded value, as a multiple of its encoded size. Overlong lists are rejected and use
+ * none.
+ */
 const MOST_MEMORY = 10
 
-/** Returns what the decoder reads; undefined if it throws what it says. */
+/** Returns the decoded value, or undefined if the decoder throws one of its declared errors. */
 function survives({ decode, throws }: Decoder, bytes: Uint8Array): unknown {
   try {
     return decode(bytes)
@@ -46,7 +52,7 @@ function survives({ decode, throws }: Decoder, bytes: Uint8Array): unknown {
   }
 }
 
-/** Returns a function that says how many bytes are in use, without garbage. */
+/** Returns a function that reports the bytes in use, excluding garbage. */
 function memoryMeter(): () => number {
   setFlagsFromString('--expose-gc')
   const collect = runInNewContext('gc') as () => void
@@ -56,7 +62,7 @@ function memoryMeter(): () => number {
   }
 }
 
-/** Ends the first chunk of a snapshot with the right checksum. */
+/** Appends the correct checksum to the first chunk of a snapshot. */
 function chained(body: Uint8Array, meta: SnapshotMeta): Buffer {
   const bytes = Buffer.concat([body, Buffer.of(0x7d, 0, 0, 0, 0)])
   bytes.writeUInt32LE(chunkChecksum(bytes, startOf(meta).checksum), bytes.length - 4)
@@ -133,7 +139,7 @@ describe('bytes from the network and from files', () => {
           assert.ok(ms < MOST_MS, `${decoder.name} takes ${ms} ms for ${bytes.length} bytes: ${start}…`)
           const times = (memory() - free) / bytes.length
           assert.ok(times < MOST_MEMORY, `${decoder.name} takes ${times} times the memory of ${start}…`)
-          found.length = 0 // Until here, it is in use.
+          found.length = 0 // Keeps it alive until here.
         }
       }
     }

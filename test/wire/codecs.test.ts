@@ -139,7 +139,7 @@ describe('frames between nodes', () => {
       return { messages, logBatch }
     },
     plain: ({ messages, logBatch }) => ({ messages: messages.map(plainMessage), logBatch }),
-    // The numbers of entries are bound to their checksums and to the append's.
+    // Entry numbers are tied to the checksums of the entries and of the append.
     freeNumbers: fc.record({
       messages: fc.array(
         message.map((value) => (value.type === 'append' ? { ...value, entries: [] } : value)),
@@ -185,7 +185,7 @@ describe('frames between nodes', () => {
   })
 })
 
-/** A request with its command decoded, so that encodings which differ in bytes alone are equal. */
+/** A request with its command decoded, so that equivalent encodings compare equal. */
 type OpenRequest = Omit<ClientRequest, 'body'> & {
   readonly body:
     Exclude<ClientRequestBody, { type: 'command' }> | { readonly type: 'command'; readonly command: Command }

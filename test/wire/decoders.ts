@@ -38,12 +38,12 @@ import { logLevelRequest, logLevelResponse } from '../../src/wire/log-level.ts'
 type Bytes = Uint8Array
 type ErrorClass = abstract new (...args: never[]) => Error
 
-/** A function that reads bytes of others, and bytes that it should take. */
+/** A function that decodes untrusted bytes, with examples of valid input. */
 export interface Decoder {
   readonly name: string
   readonly decode: (bytes: Bytes) => unknown
   readonly valid: readonly Bytes[]
-  /** What it says that it throws. */
+  /** The errors that it is documented to throw. */
   readonly throws: readonly ErrorClass[]
 }
 
@@ -56,8 +56,8 @@ const onWire = (name: string, decode: Decoder['decode'], valid: readonly Bytes[]
 })
 
 /**
- * A decoder of records with a checksum. It gets every body with the right one: another node could send that, and a checksum is
- * no proof that the rest makes sense.
+ * A decoder of checksummed records. Every body gets a correct checksum: another node could send that, and a checksum
+ * does not prove that the rest is valid.
  */
 function sealed(name: string, key: Bytes, decode: Decoder['decode'], valid: readonly Bytes[]): Decoder {
   return {
@@ -115,7 +115,7 @@ function changesIn(bytes: Bytes): unknown[] {
   return found
 }
 
-/** All of them: `bad-input.test.ts` says if one is missing. */
+/** All decoders. `bad-input.test.ts` fails if one is missing. */
 export const DECODERS: readonly Decoder[] = [
   onWire('decodePeerFrame', decodePeerFrame, recorded(/^between nodes/)),
   onWire('decodeClientFrame', decodeClientFrame, recorded(/^client/)),
@@ -173,7 +173,7 @@ export const DECODERS: readonly Decoder[] = [
   onWire('changeRightsRequest', changeRightsRequest.decode, recorded(/^command .*: rights/)),
   onWire('changeRightsResponse', changeRightsResponse.decode, recorded(/^Put/)),
   onWire('closeSessionResponse', closeSessionResponse.decode, recorded(/^Put/)),
-  // The unary calls. Their names are those of the methods. Those of grpc-js have the decoders of protobufjs.
+  // The unary calls, named after their methods. Those served by grpc-js use protobufjs decoders.
   ...EXAMPLES.filter(({ name }) => /^(?!Backup|StateDigests)[A-Z]/.test(name)).map(
     ({ name, encode, decode }) => onWire(name, decode, [encode()]),
   ),

@@ -23,7 +23,7 @@ const sample = sealEntries({ index: 6, term: 2, checksum: 0xdeadbeef }, 3, [
   command('x'.repeat(200)),
 ])
 
-/** An entry as the .proto says, with whatever numbers. */
+/** Encodes an entry according to the .proto file, with arbitrary numbers. */
 function forge(seed: number, index: number, term: number, kind: number, data: string): Buffer {
   const fields = oracleOf('Entry').serialize({ index, term, kind, data: Buffer.from(data) })
   const tail = Buffer.from([0x2d, 0, 0, 0, 0])
@@ -63,7 +63,7 @@ describe('sealing', () => {
           normal(oracle.deserialize(concatEntries(entries))),
           normal(oracle.deserialize(theirs)),
         )
-        // It writes the fields that are set, in their order, as the canonical encoding has them.
+        // It writes the set fields in order, as the canonical encoding does.
         assert.deepEqual(normal(concatEntries(entries)), normal(theirs))
         assert.deepEqual(normal(decodeEntries(theirs, previous.checksum)), normal(entries))
       }),
@@ -98,7 +98,7 @@ describe('concatenating', () => {
     assert.equal(concatEntries(sample.slice(1)).buffer, sample[0]!.encoded.buffer)
     const both = concatEntries([...sample, ...more])
     assert.deepEqual(normal(decodeEntries(both, 0xdeadbeef)), normal([...sample, ...more]))
-    // A gap in one buffer is not passed over.
+    // A gap within one buffer is not ignored.
     const gap = concatEntries([sample[0]!, sample[2]!])
     assert.deepEqual(gap, Buffer.concat([sample[0]!.encoded, sample[2]!.encoded]))
     assert.equal(concatEntries([]).length, 0)
@@ -126,7 +126,7 @@ describe('decoding', () => {
       frame[at]! ^= 0x10
       try {
         const [message] = decodePeerFrame(frame).messages
-        // Only so may it pass: the last entry's tag became one that is not known, and the append is a shorter one.
+        // The only acceptable case: the last entry's tag became an unknown one, so the append is shorter.
         assert.equal(at, end - sample[2]!.encoded.length)
         assert.ok(message?.type === 'append')
         assert.deepEqual(normal(message.entries), normal(sample.slice(0, 2)))
@@ -141,7 +141,7 @@ describe('decoding', () => {
     for (const broken of sample) {
       const whole = Buffer.from(concatEntries(sample))
       const tagOfIndex = whole.indexOf(broken.encoded) + (broken.encoded.length < 130 ? 2 : 3)
-      whole[tagOfIndex + 1]! ^= 1 // Its index, so that its own word for it is wrong.
+      whole[tagOfIndex + 1]! ^= 1 // Corrupts the index, so the entry misreports it.
       const expected = broken === sample[0] ? broken.index ^ 1 : broken.index
       assert.throws(
         () => decodeEntries(whole, 0xdeadbeef),

@@ -1,14 +1,14 @@
 import fc from 'fast-check'
 import { Reader, WireError, WireType, Writer } from '../../src/wire/protobuf.ts'
 
-/** A field of an encoded message. What may be a message itself has fields of its own. */
+/** A field of an encoded message. Content that could be a nested message has its own fields. */
 interface Field {
   readonly tag: number
-  /** Without the length of what has one. */
+  /** Excludes the length prefix, if there is one. */
   content: Uint8Array | Field[]
 }
 
-/** A change of an encoded message. The numbers choose the places. */
+/** A mutation of an encoded message. The numbers select the positions. */
 interface Change {
   readonly kind: (typeof KINDS)[number]
   readonly at: number
@@ -21,7 +21,7 @@ const KINDS = [
   ...(['drop', 'repeat', 'number', 'empty', 'replace', 'nest'] as const),
 ] as const
 
-/** Numbers at which something may end, as varints. The last ones are above 2^53 and above 2^64. */
+/** Boundary values, as varints. The last ones exceed 2^53 and 2^64. */
 const NUMBERS = ['00', '01', '7f', '8001', 'ffff03', 'ffffffff07', 'ffffffff0f', '8080808010']
   .concat(['ffffffffffffff0f', '8080808080808010', 'ffffffffffffffffff01', 'ffffffffffffffffffff01'])
   .map((hex) => Buffer.from(hex, 'hex'))
@@ -36,7 +36,7 @@ const changes: fc.Arbitrary<readonly Change[]> = fc.array(
   { minLength: 1, maxLength: 4 },
 )
 
-/** Valid messages, wrong in one to four places. Parts of other messages may stand in them. */
+/** Valid messages mutated in one to four places, possibly with parts of other messages spliced in. */
 export function mutated(valid: readonly Uint8Array[]): fc.Arbitrary<Uint8Array> {
   const message = fc.constantFrom(...valid)
   return fc
@@ -67,7 +67,7 @@ function changed(bytes: Uint8Array, change: Change, donor: Uint8Array): Uint8Arr
   }
 }
 
-/** Changes a whole field, so that the lengths around it are right. Undefined if the bytes are no message. */
+/** Mutates a whole field, keeping the enclosing lengths correct. Undefined if the bytes are not a message. */
 function withField(
   bytes: Uint8Array,
   { kind, at, other }: Change,
@@ -82,17 +82,17 @@ function withField(
   else if (kind === 'repeat') among.splice(index, 0, ...Array<Field>(other % 50).fill(field))
   else if (kind === 'empty') field.content = []
   else if (kind === 'replace') field.content = donor
-  // The message stands in itself.
+  // Nest the message inside itself.
   else if (kind === 'nest') field.content = bytes
   else field.content = NUMBERS[other % NUMBERS.length]!
   return encode(message)
 }
 
-/** Where a field is: in which message, and the how manieth it is there. */
+/** A field's location: its parent message and its index there. */
 interface Place {
   readonly among: Field[]
   readonly index: number
-  /** The tags that lead to it, its own included. */
+  /** The path of tags to the field, including its own. */
   readonly tags: readonly number[]
 }
 
@@ -136,7 +136,10 @@ function encode(fields: readonly Field[]): Uint8Array {
   return writer.finish()
 }
 
-/** Messages in which one field of this one stands alone, `times` times, and empty: it may cost much more than its bytes. */
+/**
+ * Yields messages that repeat one empty field of this message `times` times, which may cost far more than their size
+ * suggests.
+ */
 export function* crowds(bytes: Uint8Array, times: number): Generator<Uint8Array> {
   for (const { tags } of placesOf(fieldsOf(bytes) ?? [])) {
     const field = encode([{ tag: tags.at(-1)!, content: EMPTY[tags.at(-1)! & 7]! }])
@@ -145,10 +148,10 @@ export function* crowds(bytes: Uint8Array, times: number): Generator<Uint8Array>
   }
 }
 
-/** The shortest content, by the wire type. */
+/** The shortest content for each wire type. */
 const EMPTY = [Buffer.alloc(1), Buffer.alloc(8), Buffer.alloc(0), , , Buffer.alloc(4)]
 
-/** Messages in which some fields of this one stand in each other, `depth` times. */
+/** Yields messages in which some fields of this message are nested `depth` times. */
 export function* towers(bytes: Uint8Array, depth: number): Generator<Uint8Array> {
   for (const { tags } of placesOf(fieldsOf(bytes) ?? [])) {
     if ((tags.at(-1)! & 7) !== WireType.Bytes) continue
@@ -159,9 +162,9 @@ export function* towers(bytes: Uint8Array, depth: number): Generator<Uint8Array>
   }
 }
 
-/** Encodes empty fields in each other, the outermost first. */
+/** Encodes nested empty fields, outermost first. */
 function tower(tags: readonly number[]): Uint8Array {
-  // From the inside to the outside, so from the end to the beginning.
+  // Build from the inside out, that is, from the end to the start.
   const heads: Buffer[] = []
   let length = 0
   for (let i = tags.length - 1; i >= 0; i--) {

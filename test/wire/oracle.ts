@@ -4,7 +4,7 @@ import fc from 'fast-check'
 import { loadProtos } from '../../src/wire/proto.ts'
 import { WireError } from '../../src/wire/protobuf.ts'
 
-/** What proto-loader and protobufjs make of the .proto files: our codecs are held to it. */
+/** The codec that proto-loader and protobufjs build from the .proto files. Our codecs are tested against it. */
 interface Oracle {
   serialize(plain: object): Buffer
   deserialize(bytes: Uint8Array): object
@@ -28,13 +28,13 @@ export interface Contract<T> {
   readonly arbitrary: fc.Arbitrary<T>
   readonly encode: (value: T) => Uint8Array
   readonly decode: (bytes: Uint8Array) => T
-  /** The value as the oracle wants it. */
+  /** Converts the value to the form that the oracle expects. */
   readonly plain: (value: T) => object
-  /** Values in which any uint64 may be replaced, where that is not so of all. */
+  /** Values in which any uint64 may be replaced, if that is not true of all values. */
   readonly freeNumbers?: fc.Arbitrary<T>
 }
 
-/** The same with each bigint as text, as protobufjs takes numbers that are no safe integers. */
+/** Converts each bigint to a string, which is how protobufjs accepts unsafe integers. */
 function inText(value: unknown): unknown {
   if (typeof value === 'bigint') return value.toString()
   if (Array.isArray(value)) return value.map(inText)
@@ -42,10 +42,10 @@ function inText(value: unknown): unknown {
   return Object.fromEntries(Object.entries(value).map(([name, field]) => [name, inText(field)]))
 }
 
-/** Every run makes the same values. */
+/** Every run generates the same values. */
 export const RUNS = Object.freeze({ seed: 20_240_611, numRuns: 100 })
 
-/** Mostly short; now and then of a length at which the length itself takes one more byte. */
+/** Usually short, but occasionally long enough that the length prefix needs another byte. */
 export const bytes: fc.Arbitrary<Buffer> = fc.oneof(
   { weight: 29, arbitrary: fc.uint8Array({ maxLength: 24 }).map((array) => Buffer.from(array)) },
   {
@@ -54,7 +54,7 @@ export const bytes: fc.Arbitrary<Buffer> = fc.oneof(
   },
 )
 
-/** Numbers of every length as a varint, zero and the largest included. */
+/** Numbers of every varint length, including zero and the maximum. */
 export const uint: fc.Arbitrary<number> = fc.oneof(
   fc.constantFrom(0, 1, 127, 128, 2 ** 28 - 1, 2 ** 28, 2 ** 31, 2 ** 32, 2 ** 35, 2 ** 49, 2 ** 53 - 1),
   fc.maxSafeNat(),
@@ -65,7 +65,7 @@ export const uint32: fc.Arbitrary<number> = fc.oneof(fc.constantFrom(0, 1, 2 ** 
 
 export const text: fc.Arbitrary<string> = fc.string({ unit: 'grapheme', maxLength: 12 })
 
-/** The same for what is meant to be equal: bytes of any class become text, absent fields are left out. */
+/** Normalizes a value for comparison: bytes of any class become text, and absent fields are omitted. */
 export function normal(value: unknown): unknown {
   if (value instanceof Uint8Array) return `bytes ${Buffer.from(value).toString('hex')}`
   if (value instanceof Error) return `${value.name}: ${value.message}`

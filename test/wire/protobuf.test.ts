@@ -141,7 +141,8 @@ describe('the reader', () => {
   })
 
   it('keeps a nested message within its bounds', () => {
-    // Field 1, two bytes: field 1 again, which claims three bytes where one is left; there are enough after it.
+    // Field 1 with two bytes: a nested field 1 that claims three bytes when only one is left. The outer buffer has
+    // enough.
     const reader = hex('0a020a03616263')
     reader.tag()
     const nested = reader.nested()

@@ -15,7 +15,7 @@ const STORED = new Map<string, Uint8Array>([
 const userOf = (token: string, nowMs = NOW, stored = STORED): ReturnType<typeof userOfToken> =>
   userOfToken(token, (name) => stored.get(name), nowMs)
 
-/** The same token with other parts. */
+/** Returns the token with one part changed. */
 function changed(token: string, part: number, change: (text: string) => string): string {
   return token
     .split('.')
@@ -46,7 +46,7 @@ describe('a token', () => {
     assert.deepEqual(later(lease), { name: 'anne', expiresAtMs: END, lease })
     assert.equal(later(undefined), 'expired')
     assert.equal(later(lease, bens), 'wrong')
-    // It cannot be made of one that ends.
+    // It cannot be forged from an expiring token.
     assert.equal(userOf(changed(token, 1, (end) => `${end}+`)), 'wrong')
     assert.equal(userOf(changed(renewed, 1, (end) => end.slice(0, -1))), 'wrong')
   })
@@ -55,7 +55,7 @@ describe('a token', () => {
     assert.equal(userOf(token, NOW, new Map([['anne', Buffer.alloc(50, 3)]])), 'wrong')
     assert.equal(userOf(token, NOW, new Map([['anne', Buffer.alloc(0)]])), 'wrong')
     assert.equal(userOf(token, NOW, new Map()), 'wrong')
-    // Whoever may not know that it was valid is not told so.
+    // The error does not reveal that the token was once valid.
     assert.equal(userOf(token, END, new Map()), 'wrong')
   })
 
@@ -65,7 +65,7 @@ describe('a token', () => {
     assert.equal(userOf(changed(token, 1, (seconds) => String(Number(seconds) + 1))), 'wrong')
     assert.equal(userOf(changed(token, 1, (seconds) => `0${seconds}`)), 'wrong')
     const letters = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_'
-    // Each character in turn. The last one has two bits that mean nothing: they have to be right, too.
+    // Change each character in turn. The last one has two unused bits, which must be correct too.
     for (let at = 0; at < token.length; at++) {
       const other = letters[(letters.indexOf(token[at]!) + 1) % 64]!
       assert.equal(userOf(token.slice(0, at) + other + token.slice(at + 1)), 'wrong', `character ${at}`)

@@ -60,7 +60,7 @@ function header({ session, sequence, firstUnacked }: Command): object {
   return { header: { session, sequence, firstUnacked } }
 }
 
-/** Each of the oracle's absent headers is a header of zeros: both mean that there is no session. */
+/** An absent header in the oracle equals a header of zeros: both mean no session. */
 const asIs = <T extends object>(value: T): object => value
 
 const CONSISTENCY: Record<Consistency, number> = { linearizable: 0, stale: 1, lease: 2 }
@@ -112,7 +112,7 @@ describe('unary reads', () => {
   })
 })
 
-/** With a session: a header of zeros is left out by us and written by the oracle. */
+/** Requires a session, because we omit a header of zeros and the oracle writes it. */
 const inSession = <T extends Command>(command: fc.Arbitrary<T>): fc.Arbitrary<T> =>
   command.filter(({ session }) => session > 0)
 

@@ -20,7 +20,7 @@ import type {
 } from '../../src/wire/types.ts'
 import { bytes, text, uint, uint32 } from './oracle.ts'
 
-// Arbitrary values of what goes over the wire, and the same as plain objects for the oracle.
+// Arbitraries for wire values, and conversions to plain objects for the oracle.
 
 const expectation: fc.Arbitrary<Expectation> = fc.oneof(
   fc.record({ type: fc.constant('value' as const), value: bytes }),
@@ -28,7 +28,7 @@ const expectation: fc.Arbitrary<Expectation> = fc.oneof(
   fc.constant({ type: 'absent' as const }),
 )
 
-/** The ids of leases, up to the largest. */
+/** Lease IDs, up to the maximum. */
 export const leaseId: fc.Arbitrary<bigint> = fc.oneof(
   fc.constantFrom(1n, 127n, 2n ** 28n - 1n, 2n ** 28n, 2n ** 49n, 2n ** 53n, 2n ** 56n, 2n ** 63n - 1n),
   fc.bigInt(1n, 2n ** 63n - 1n),
@@ -77,7 +77,7 @@ export const operations = {
 
 const span = { from: bytes, to: fc.option(bytes, { nil: undefined }) }
 
-/** What a read of a range asks for. */
+/** The parameters of a range read. */
 export const rangeQuery: fc.Arbitrary<RangeQuery> = fc.record({
   ...span,
   ...{
@@ -140,7 +140,7 @@ function depthOf({ then, otherwise }: Transaction): number {
 
 const COMPARISONS = ['equal', 'notEqual', 'less', 'greater', 'missingOrNotEqual']
 
-/** The same for the oracle. */
+/** Converts a transaction for the oracle. */
 export function plainTransaction({ conditions, then, otherwise }: Transaction): object {
   const plainStep = ({ type, ...step }: Step): object => ({
     ['ttlMs' in step ? 'putWithTtl' : type]:
@@ -220,13 +220,13 @@ export const keyEntry: fc.Arbitrary<KeyEntry> = fc.record({
   lease: fc.oneof(fc.constant(0n), leaseId),
 })
 
-/** A question about leases, or a renewal. */
+/** A lease query or renewal. */
 export const leaseQuery: fc.Arbitrary<LeaseQuery> = fc.record({
   leases: fc.array(leaseId, { minLength: 1, maxLength: 5 }),
   ...{ renew: fc.boolean(), keys: fc.boolean() },
 })
 
-/** The answer for one lease. */
+/** The status of one lease. */
 export const leaseStatus: fc.Arbitrary<LeaseStatus> = fc.record({
   ...{ ttlMs: uint, leftMs: uint },
   keys: fc.array(bytes, { maxLength: 3 }),
@@ -276,7 +276,7 @@ export const proposals: fc.Arbitrary<Proposal[]> = fc.array(
   { maxLength: 6 },
 )
 
-/** Not so near the largest number that the entries after it have no index. */
+/** Far enough below the maximum that the following entries still have valid indexes. */
 export const position: fc.Arbitrary<LogPosition> = fc.record({
   index: fc.oneof(
     fc.nat(300),
@@ -393,7 +393,7 @@ const names = fc.uniqueArray(
   { maxLength: 9 },
 )
 
-/** A configuration, with its members in the order in which they are encoded. */
+/** A configuration, with its members in encoding order. */
 export const configuration: fc.Arbitrary<Configuration> = fc
   .record({ ids: names, roles: fc.array(fc.nat(4), { minLength: 9, maxLength: 9 }), autoLeave: fc.boolean() })
   .chain(({ ids, roles, autoLeave }) => {
@@ -417,7 +417,7 @@ export const configuration: fc.Arbitrary<Configuration> = fc
     }))
   })
 
-/** The same as raft.proto has it. */
+/** Converts a configuration to its raft.proto form. */
 export function plainConfiguration(value: Configuration): object {
   const { voters, outgoing, learners, learnersNext, autoLeave, contacts } = value
   const members = [...contacts].map(([id, contact]) => ({

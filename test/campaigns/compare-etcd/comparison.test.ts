@@ -8,7 +8,7 @@ import { drawRequest, type Request } from '../../../campaigns/compare-etcd/reque
 
 const put = (key: string): Request => ({ method: 'KV.Put', fields: { key, value: '1' } })
 
-/** Two nodes of Balsa: this needs no etcd. */
+/** Compares two Balsa nodes, so etcd is not required. */
 async function compare(
   use: (comparison: Comparison, addresses: readonly [string, string]) => Promise<void>,
 ): Promise<void> {

@@ -27,7 +27,7 @@ const RIGHT: Seen = {
   failures: [],
 }
 
-/** The names of the promises that do not hold, with some of what was seen replaced. */
+/** The names of the guarantees that are violated when some of the observations are replaced. */
 function broken(part: Partial<Seen>): string[] {
   const checks = judge({ ...RIGHT, ...part })
   return checks.filter(({ problems }) => problems.length > 0).map(({ name }) => name)

@@ -4,7 +4,7 @@ import { injected, injectionObstacle, type InjectedError } from '../../cluster/s
 import { Writer } from '../../cluster/support/writer.ts'
 import { TestCluster, type Surroundings, type TestNode } from '../../support/cluster.ts'
 
-/** Every sync of a node from its `nth` on fails so. */
+/** Makes every sync on a node fail with `error`, starting with the `nth`. */
 function failingSync(error: InjectedError, nth: number): Surroundings {
   return injected({ call: 'fdatasync', error, nth })
 }
@@ -38,7 +38,7 @@ describe("a failing disk", { skip }, () => {
   })
 })
 
-/** Writes until the victim ends, and after that without it and with it again. */
+/** Writes until the victim exits, then while it is down, and again after it rejoins. */
 async function goesOnWithout(
   cluster: TestCluster,
   victim: TestNode,
@@ -57,14 +57,14 @@ async function goesOnWithout(
   assert.deepEqual([writer.failed, writer.unknown], [[], []])
 }
 
-/** Restarts the nodes, one of them under the fault, so that this one leads. */
+/** Restarts the nodes, one of them with the fault injected, so that this one becomes leader. */
 async function leaderUnder(cluster: TestCluster, surroundings: Surroundings): Promise<TestNode> {
   const [victim, ...others] = cluster.nodes
   await Promise.all(cluster.nodes.map((node) => node.stop()))
   const own = async () => (await cluster.statuses()).find(({ id }) => id === victim!.id)
   victim!.start({}, surroundings)
   await cluster.until('the faulty node to be up', own)
-  // It asks them for their votes at every heartbeat; they leave it the time for that.
+  // It requests their votes on every heartbeat, and their longer timeouts give it time to win.
   for (const node of others) node.start({ '--heartbeat-ms': '600', '--election-ms': '2000' })
   await cluster.until('the faulty node to lead', async () => (await own())?.role === 'leader' || undefined)
   return victim!

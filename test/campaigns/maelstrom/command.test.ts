@@ -7,7 +7,7 @@ function line(body: Body, dest = 'n1'): string {
   return JSON.stringify({ src: 'c1', dest, body })
 }
 
-/** Runs the command on lines of input until it ends by itself. */
+/** Runs the command on the given input lines until it exits. */
 async function maelstrom(lines: readonly string[], ...flags: readonly string[]) {
   const world = fakeWorld({ stdin: lines.map((text) => `${text}\n`).join('') })
   const code = await world.run('maelstrom', ...flags)

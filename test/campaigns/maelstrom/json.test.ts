@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { canonicalJson, JsonError, type Json } from '../../../src/tools/maelstrom/json.ts'
 
-/** The same value, its names in the opposite order. */
+/** The same value with its keys in reverse order. */
 function reversed(value: Json): Json {
   if (typeof value !== 'object' || value === null) return value
   if (Array.isArray(value)) return value.map(reversed)

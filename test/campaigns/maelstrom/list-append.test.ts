@@ -8,7 +8,7 @@ const txn = (...operations: readonly Json[]): Body => ({ type: 'txn', txn: opera
 const r = (key: Json, list: Json = null): Json => ['r', key, list]
 const append = (key: Json, value: Json): Json => ['append', key, value]
 
-/** What a transaction has read and appended, or the code of its error. */
+/** A transaction's reads and appends, or its error code. */
 function outcome(body: Body | undefined): unknown {
   return body?.type === 'txn_ok' ? body.txn : body?.code
 }

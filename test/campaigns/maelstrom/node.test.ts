@@ -8,7 +8,7 @@ const write = (key: Json, value: Json): Body => ({ type: 'write', key, value })
 const read = (key: Json): Body => ({ type: 'read', key })
 const cas = (key: Json, from: Json, to: Json): Body => ({ type: 'cas', key, from, to })
 
-/** The body without what makes it a reply, and errors without their text. */
+/** The body without its reply fields, and without error text. */
 function gist(body: Body | undefined): unknown {
   assert.ok(body !== undefined, 'there is no reply')
   const { in_reply_to, text, ...rest } = body
@@ -132,7 +132,7 @@ describe('three nodes', () => {
     for (const reads of ['index', 'log'] as const) {
       const nodes = new Nodes(3, reads)
       const { leader } = await nodes.start()
-      // Past the first time stamps, and with none while it is idle.
+      // Get past the initial timestamp entries. An idle cluster writes no more.
       await nodes.reply(leader, write('x', 1), 3000)
       const before = nodes.nodes.get(leader)!.status!.lastIndex
       await nodes.reply(leader, read('x'), 10)
@@ -147,7 +147,7 @@ describe('three nodes', () => {
       const nodes = new Nodes(3, reads)
       const { leader, follower } = await nodes.start()
       await nodes.reply(leader, write('x', 1))
-      // The follower hears of nothing new, but can still ask.
+      // The follower receives no new entries, but can still send requests.
       nodes.passes = ({ dest, body }) => dest !== follower || body.type !== 'raft'
       await nodes.reply(leader, write('x', 2))
       const answer = await nodes.reply(follower, read('x'))

@@ -19,7 +19,7 @@ const SENT_BACK: ErrorDetail = {
   leader: undefined,
 }
 
-/** A router whose cluster is played by the test. */
+/** A router whose cluster is simulated by the test. */
 class Stage {
   readonly clock = new ManualClock()
   readonly sent: [to: string, body: Body][] = []
@@ -51,7 +51,7 @@ class Stage {
     this.router.submit(body, (answer) => void this.answers.push(answer))
   }
 
-  /** The last node that was asked says this. */
+  /** Delivers a reply from the node that received the last request. */
   reply(body: Body): void {
     const [to, request] = this.sent.at(-1)!
     this.router.replied(to, { ...body, in_reply_to: request.msg_id! })

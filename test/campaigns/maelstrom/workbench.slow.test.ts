@@ -13,7 +13,7 @@ const WITHOUT_CONDITIONS = new URL(
   import.meta.url,
 ).href
 
-/** As small and short as finds out what it has to. */
+/** The smallest, shortest run that still detects the violations. */
 const SMALL = {
   workload: 'lin-kv',
   nodes: 3,

@@ -7,7 +7,7 @@ import { temporaryFolder } from '../../support/temporary-folder.ts'
 import { Places } from '../../../campaigns/mutants/places.ts'
 import { MUTANTS } from '../../../campaigns/mutants/table.ts'
 
-/** Mistakes that have to be in the table, whatever else is. */
+/** Bugs that the table must always include. */
 const CLASSICS: Readonly<Record<string, string>> = {
   'commit of an old-term entry by counting': 'old-term-committed-by-counting',
   'vote sent before fsync': 'vote-sent-before-fsync',

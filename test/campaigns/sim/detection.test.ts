@@ -58,7 +58,7 @@ function writing(written: readonly LogEntry[]): Output {
   return { ...NOTHING, write: { id: 1, hardState: undefined, reset: undefined, entries: written } }
 }
 
-/** What the log's database takes with that write. */
+/** The changes that this write makes to the log's database. */
 function stateAt({ write }: Output): Change[] {
   const last = write!.entries.at(-1)!
   const [key, value] = stateRecord({
@@ -77,7 +77,7 @@ function stateAt({ write }: Output): Change[] {
   return [[Buffer.from(key).toString('latin1'), value]]
 }
 
-/** Three nodes that are up, and the rules that are broken. */
+/** Three running nodes, and the list of violated rules. */
 function watched(): { invariants: Invariants; broken: string[] } {
   const broken: string[] = []
   return { invariants: new Invariants(['n1', 'n2', 'n3'], (rule) => broken.push(rule)), broken }

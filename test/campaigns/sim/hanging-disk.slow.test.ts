@@ -18,7 +18,8 @@ describe('a leader whose disk hangs', () => {
         const old = world.leader
         assert.ok(old !== undefined)
         world.node(old).disk.temper.hangs = true
-        // Two time-outs of patience, two until the others notice, one to agree, and some more for a split vote.
+        // Two timeouts until it gives up, two until the others notice, one for the election, and a few more for a
+        // split vote.
         calm.pass(10 * world.plan.electionMs)
         assert.notEqual(world.leader, old, `seed ${seed}`)
         const from = world.history.length
@@ -45,7 +46,8 @@ describe('a leader that is low on disk space', () => {
       const during = world.history.slice(from)
       const puts = during.filter(({ asked }) => asked.type === 'put' || asked.type === 'cas')
       assert.ok(puts.length > 0)
-      // Followers may hold a copy of the first fast write of each client. After its refusal, it sends no more of them.
+      // Followers may hold a copy of each client's first fast write. Once that is refused, the client sends no more
+      // fast writes.
       const uncertain = new Set<string>()
       for (const { process, asked, outcome } of puts) {
         const client = process.split('.')[0]!
@@ -82,7 +84,7 @@ describe("a node whose disk is rolled back", () => {
         calm.pass(dice.between(1500, 4000))
         const [node, ignorant] = dice.shuffled(world.nodes)
         const copy = node!.disk.image()
-        // The node that was away when the copied one went on knows no better than the copy.
+        // The node that was down while the copied node advanced cannot tell that the copy is old.
         if (dice.chance(0.5)) ignorant!.crash(false)
         if (dice.chance(0.5)) {
           node!.crash(dice.chance(0.5))
@@ -114,7 +116,7 @@ describe('two of three nodes that lose their disks', () => {
         one!.crash(false)
         two!.crash(false)
         if (!thirdRuns) three!.crash(false)
-        // Messages that they sent before must not count as those of the empty disks.
+        // Messages they sent earlier must not be attributed to the empty disks.
         calm.pass(20 * world.plan.latencyMs)
         for (const node of [one!, two!]) node.startOnOlderCopy(empty)
         calm.pass(10 * world.plan.electionMs)

@@ -139,7 +139,7 @@ describe("the lock rules detect", () => {
     return { lock, broken, grant }
   }
 
-  /** A key is put or deleted at a revision. */
+  /** Puts or deletes a key at a revision. */
   function change(lock: WatchedLock, key: string, revision: number, value?: string): void {
     lock.changed({ key, before: undefined, now: { revision, value, createRevision: revision, version: 1 } })
   }
@@ -236,7 +236,7 @@ describe("the lock rules detect", () => {
     it(what, () => {
       const parts = watched()
       happens(parts)
-      // Only the first breach of a run counts.
+      // Only the first violation in a run counts.
       assert.match(parts.broken[0] ?? 'nothing', expected)
     })
   }
@@ -256,7 +256,7 @@ describe("clients that hold leases and take locks under all faults", () => {
       for (const what of ['granted', 'writes']) assert.ok(turns[what]! > 0, `seed ${seed}: ${what}`)
       changesOfLeader += leaders - 1
     }
-    // A single seed may pass without one.
+    // A single seed may have no leader change.
     assert.ok(changesOfLeader > 0)
   })
 })

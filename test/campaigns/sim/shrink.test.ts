@@ -6,7 +6,7 @@ import type { Breach } from '../../../campaigns/sim/stage.ts'
 
 const SEED = 2
 
-/** A cluster that breaks a rule as soon as these faults have happened. */
+/** A cluster that violates a rule as soon as these faults have occurred. */
 function brokenBy(...numbers: number[]): (options: PlanOptions) => Promise<Breach | undefined> {
   return async (options) => {
     const { faults, troubleMs } = planOf(SEED, options)

@@ -8,13 +8,13 @@ import { Totals } from '../../../campaigns/sim/totals.ts'
 /** `npm run campaign -- sim` has more of them, and `.ci/run` runs 460. */
 const SEEDS = 32
 
-/** From here on, that many seeds include every kind of fault. */
+/** The `SEEDS` seeds starting here cover every kind of fault. */
 const FIRST_SEED = 101
 
-/** Client operations a simulated second: enough for what is asserted here, and a run takes half the time. */
+/** Client operations per simulated second: enough for these assertions, and it halves the run time. */
 const RATE = 8
 
-/** What a node goes through, alone or among others. */
+/** A node's role transitions, alone or in a cluster. */
 const TRANSITIONS = [
   'follower → preCandidate',
   'preCandidate → candidate',

@@ -6,7 +6,7 @@ import { outsidePromises } from '../../../campaigns/sim/engine/microtasks.ts'
 import { peerAddress } from '../../../campaigns/sim/engine/addresses.ts'
 
 describe('a rolling upgrade', () => {
-  // The simulator fails if a node of the older release is to apply an entry of the newer one.
+  // The simulator fails if a node on the older release has to apply an entry from the newer one.
   it("raises the feature level once every node supports it, and only then changes membership", () =>
     outsidePromises(() => {
       const calm = new Calm(1, 3, ['n2', 'n3'])

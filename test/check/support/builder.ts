@@ -1,6 +1,6 @@
 import type { Operation } from '../../../src/tools/check/types.ts'
 
-/** An operation of a history written by hand: who, from when to when, what was asked and answered. */
+/** An operation in a handwritten history: client, time span, input and output. */
 export function op<Input, Output>(
   process: number | string,
   [call, end]: readonly [number, number],
@@ -11,7 +11,7 @@ export function op<Input, Output>(
   return { process, key, input, output, call, return: output === undefined ? Infinity : end }
 }
 
-/** A generator of numbers that looks random and is the same for the same seed (mulberry32). */
+/** A seeded pseudorandom number generator (mulberry32). */
 export class Chance {
   #state: number
 

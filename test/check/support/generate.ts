@@ -5,7 +5,7 @@ import type { Operation } from '../../../src/tools/check/types.ts'
 import type { Chance } from './builder.ts'
 import type { Machine } from './oracle.ts'
 
-/** What to ask for at random, and how to spoil an answer. */
+/** How to generate random inputs, and how to corrupt an output. */
 export interface Workload<State, Input, Output> {
   readonly machine: Machine<State, Input, Output>
   ask(chance: Chance): Input
@@ -13,9 +13,9 @@ export interface Workload<State, Input, Output> {
 }
 
 /**
- * A history that is linearizable because it really happened: each operation takes effect at a moment between its
- * call and its return.
- * @param unknown the share of outcomes that are unknown, two thirds of them with an effect
+ * A history that is linearizable by construction: each operation takes effect at some point between its call and its
+ * return.
+ * @param unknown the fraction of outcomes that are unknown; two thirds of those take effect
  */
 export function really<State, Input, Output>(
   workload: Workload<State, Input, Output>,
@@ -38,7 +38,7 @@ export function really<State, Input, Output>(
   const history: Operation<Input, Output>[] = []
   for (const { process, call, point, end, input, fate } of planned.sort((a, b) => a.point - b.point)) {
     const results = machine.run(state, input, undefined)
-    // The first is the one in which nobody else interferes.
+    // The first result is the one without interference.
     const { state: next, output } = results[Math.min(results.length - 1, chance.next() < 0.2 ? 1 : 0)]!
     const isUnknown = fate < unknown
     if (!isUnknown || fate < (unknown * 2) / 3) state = next
@@ -52,7 +52,7 @@ export function really<State, Input, Output>(
   return history
 }
 
-/** The history with one answer changed, if there is one to change. */
+/** The history with one output changed, if there is one to change. */
 export function spoiled<State, Input, Output>(
   workload: Workload<State, Input, Output>,
   chance: Chance,

@@ -8,14 +8,14 @@ import type {
 import type { Operation } from '../../../src/tools/check/types.ts'
 
 /**
- * An object that is really there, to run operations on and to check by trying everything. It shares nothing with
- * the models under test.
+ * A reference implementation for running operations and for brute-force checking. It shares no code with the models
+ * under test.
  */
 export interface Machine<State, Input, Output> {
   readonly initial: State
   /**
-   * Every state and answer that an operation may lead to. Told the answer, it may leave out what does not lead to
-   * it.
+   * Every state and output that an operation can produce. Given the observed output, it may omit results that do not
+   * match.
    */
   run(state: State, input: Input, told: Output | undefined): readonly { state: State; output: Output }[]
 }
@@ -44,8 +44,8 @@ interface Store {
 }
 
 /**
- * One key of a store in which others may write to other keys at any time.
- * @param others how many writes of others are tried before an operation whose revision is not told
+ * One key of a store in which other clients may write to other keys at any time.
+ * @param others how many writes by other clients to try before an operation whose revision is unknown
  */
 export function kvMachine(others: number): Machine<Store, KvInput, KvOutput> {
   return {
@@ -54,7 +54,7 @@ export function kvMachine(others: number): Machine<Store, KvInput, KvOutput> {
       const results: { state: Store; output: KvOutput }[] = []
       const last = told?.revision ?? state.revision + others
       const first = Math.max(state.revision, told?.revision === undefined ? 0 : told.revision - 1)
-      // Others have brought the store to this revision.
+      // Other clients have advanced the store to this revision.
       for (let revision = first; revision <= last; revision++) {
         results.push(runOnce({ ...state, revision }, input))
       }
@@ -101,8 +101,8 @@ function runOnce(state: Store, input: KvInput): { state: Store; output: KvOutput
 }
 
 /**
- * Whether a history of one key has a legal order, by trying every order and every outcome. Operations of unknown
- * outcome may be left out. Slow: for a handful of operations.
+ * Whether a single-key history has a legal order, found by trying every order and outcome. Operations with an unknown
+ * outcome may be omitted. Slow: use it only for a handful of operations.
  */
 export function bruteForce<State, Input, Output>(
   machine: Machine<State, Input, Output>,

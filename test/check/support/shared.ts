@@ -13,7 +13,7 @@ export const absent: string | false = existsSync(FOLDER)
   ? false
   : `there are no recorded histories in ${FOLDER}: set BALSA_SHARED to the folder that has data/linearizability`
 
-/** The names of the histories in a folder. */
+/** The names of the histories in a directory. */
 export function recorded(folder: string, ending: string): string[] {
   return readdirSync(join(FOLDER, folder))
     .filter((name) => name.endsWith(ending))
@@ -26,7 +26,7 @@ export function readRecorded(folder: string, name: string): string {
 
 const DONE = Object.freeze({})
 
-/** A register's history as Jepsen logs it. */
+/** Parses a register history in Jepsen's log format. */
 export function parseJepsen(text: string): Operation<RegisterInput, RegisterOutput>[] {
   const number = (word: string): number | null => (word === 'nil' ? null : Number(word))
   const history: Operation<RegisterInput, RegisterOutput>[] = []
@@ -73,7 +73,7 @@ export function parseJepsen(text: string): Operation<RegisterInput, RegisterOutp
   return history
 }
 
-/** A history of get, put and append, one EDN map a line. */
+/** Parses a history of get, put and append, with one EDN map per line. */
 export function parseAppend(text: string): Operation<AppendInput, AppendOutput>[] {
   const history: Operation<AppendInput, AppendOutput>[] = []
   const pending = new Map<number, Omit<Operation<AppendInput, AppendOutput>, 'output' | 'return'>>()

@@ -12,7 +12,7 @@ export function balsa(...args: string[]) {
   return balsaIn(realWorld(), ...args)
 }
 
-/** The same in a world whose signals and streams the test has. */
+/** Like `balsa`, but in a world whose signals and streams the test controls. */
 export async function balsaIn(world: FakeWorld, ...args: string[]) {
   const exitCode = await world.run(...args)
   return { exitCode, bytes: world.stdout.bytes, text: world.stdout.text, errors: world.stderr.text }

@@ -22,6 +22,6 @@ process.on('SIGTERM', () => {
   if (process.env.FAKE_STUBBORN !== id) process.exit(0)
 })
 if (args.includes('--with-parent')) process.on('disconnect', () => process.exit(0))
-// Before it listens: who can connect can read the log.
+// Log before listening, so that the line is there once a test can connect.
 process.stdout.write(`${JSON.stringify({ level: 30, msg: 'up', args, env: process.env.BALSA_ID ?? null })}\n`)
 createServer((socket) => socket.on('error', () => {})).listen({ host, port: Number(port) })

@@ -8,7 +8,7 @@ import { temporaryFolder } from '../../support/temporary-folder.ts'
 import { until } from '../../support/until.ts'
 import { fakeWorld, type FakeWorld } from './fake-context.ts'
 
-/** The program that stands in for the nodes'. */
+/** The program that stands in for a node. */
 export const FAKE_NODE: readonly [string, string] = [
   process.execPath,
   fileURLToPath(new URL('fake-node.mjs', import.meta.url)),
@@ -18,7 +18,7 @@ export function clusterFile(dir: string): ClusterFileNode[] {
   return (JSON.parse(readFileSync(join(dir, 'cluster.json'), 'utf8')) as { nodes: ClusterFileNode[] }).nodes
 }
 
-/** A connection to a node that stands; its `close` event tells of the end of the node. */
+/** An open connection to a node. Its `close` event signals that the node has exited. */
 export async function connected(address: string): Promise<Socket> {
   const [host, port] = address.split(':') as [string, string]
   return until(`${address} to listen`, () => {
@@ -31,7 +31,7 @@ export async function connected(address: string): Promise<Socket> {
   })
 }
 
-/** Resolves when the other side is gone. */
+/** Resolves when the peer closes the connection. */
 export function closed(socket: Socket): Promise<void> {
   return new Promise((resolve) => {
     if (socket.closed) resolve()
@@ -65,7 +65,7 @@ const UNKNOWN: NodeStatus = {
   certificates: null,
 }
 
-/** What the fake nodes' status is to be. */
+/** The status that the fake nodes should report. */
 export function statusOf(
   leader: string | null,
   pids: Record<string, number | null>,
@@ -77,16 +77,16 @@ export function statusOf(
 
 export interface LocalWorld {
   readonly dir: string
-  /** A run of `cluster start` in `dir` on free ports. Stops at the end of the test if it has not. */
+  /** Runs `cluster start` in `dir` on free ports. It is stopped at the end of the test if still running. */
   readonly start: (
     args?: readonly string[],
     env?: Record<string, string>,
   ) => { world: FakeWorld; exit: Promise<number> }
-  /** What every client's status says from now on. */
+  /** The status that every client reports from now on. */
   status: ClusterStatus
 }
 
-/** Gives a test a directory of its own and fake nodes, and takes both away afterwards. */
+/** Gives a test its own directory and fake nodes, and cleans up both afterward. */
 export async function withLocalWorld(test: (local: LocalWorld) => Promise<void>): Promise<void> {
   const dir = temporaryFolder()
   const runs: { world: FakeWorld; exit: Promise<number> }[] = []

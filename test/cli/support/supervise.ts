@@ -1,4 +1,4 @@
-// Runs `cluster start` over fake nodes as a process of its own, so that a test can kill it.
+// Runs `cluster start` with fake nodes in a separate process, so that a test can kill it.
 import type { CliContext } from '../../../src/cli/context.ts'
 import { COMMANDS } from '../../../src/cli/program.ts'
 import { run } from '../../../src/cli/run.ts'

@@ -11,7 +11,7 @@ async function move(nodes: readonly TestNode[]): Promise<void> {
   }
 }
 
-/** Waits until the cluster has recorded where its nodes are. */
+/** Waits until the cluster has recorded its nodes' addresses. */
 async function recorded(cluster: TestCluster): Promise<void> {
   const client = cluster.client()
   const wanted = cluster.nodes.map(({ id, peerAddress, clientAddress }) => [id, peerAddress, clientAddress])
@@ -34,7 +34,7 @@ describe('nodes that move to other addresses', () => {
     await client.put('a', '2')
     await recorded(cluster)
 
-    // The two that have moved know each other, too. The client was never told where they are.
+    // The two that moved can also reach each other. The client was never given their addresses.
     await stays!.kill()
     await client.put('a', '3')
     stays!.start()
@@ -72,7 +72,7 @@ describe('nodes that move to other addresses', () => {
     await using cluster = await TestCluster.start()
     await cluster.client().put('a', '1')
     for (let round = 0; round < 2; round++) {
-      // The first round makes records. In the second, all of them are wrong.
+      // The first round records addresses. In the second, all of those are wrong.
       await move(cluster.nodes.slice(1))
       await recorded(cluster)
     }

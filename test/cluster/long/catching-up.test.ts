@@ -18,7 +18,7 @@ describe("a lagging follower", () => {
     const value = Buffer.alloc(8 * KiB, 'v')
     const keys = Array.from({ length: 400 }, (_, i) => `k${i}`)
     await Promise.all(keys.map((key) => client.put(key, value)))
-    // It is behind while more comes in.
+    // It catches up while more writes arrive.
     const writer = new Writer(client, { prefix: 'meanwhile', inFlight: 8 })
     behind!.start()
     await writer.more(300)
@@ -65,7 +65,7 @@ describe('large requests', () => {
 
   it("at the maximum configurable limit also fit between nodes", async () => {
     const flags = { '--max-value-bytes': '11MiB', '--max-request-bytes': '12MiB' }
-    // A frame of this size takes its time on a small machine.
+    // A frame of this size is slow on a small machine.
     await using cluster = await TestCluster.start({ flags, electionMs: 2000 })
     const leader = await cluster.leader()
     const [follower] = cluster.othersThan(leader.id)

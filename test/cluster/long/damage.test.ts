@@ -85,8 +85,8 @@ describe('a node with damaged data', () => {
   it("stops if scrubbing or a majority finds its state corrupt, and recovers with another node's state", async () => {
     const flags = {
       '--checkpoint-interval-ms': '100',
-      // Less than what is filled in, so that the log is cut; more than what comes later, so that nobody is brought a
-      // whole state, which would put an end to the damage before it is found.
+      // Less than the initial data, so that the log is trimmed, but more than the later writes, so that no node gets
+      // a snapshot, which would erase the damage before it is found.
       '--log-keep-bytes': '256KiB',
       '--log-tail-bytes': '64KiB',
       '--scrub-interval-ms': '200',
@@ -138,17 +138,20 @@ describe('a node with damaged data', () => {
   })
 })
 
-/** Waits until the node has stopped by itself, and tells the nodes' logs where it does not. */
+/** Waits until the node stops on its own, and reports the nodes' logs if it does not. */
 async function toStop(cluster: TestCluster, node: TestNode): Promise<void> {
   await cluster.until(`${node.id} to stop`, () => (node.running ? undefined : true))
 }
 
-/** The name of its state; a snapshot may have put another in the place of the first. */
+/** The name of the node's state, which a snapshot may have replaced. */
 function stateOf(node: TestNode): string {
   return readdirSync(node.dataDir).find((name) => name.startsWith('state-'))!
 }
 
-/** Changes a value behind the node's back, with all checksums right: as a mistake of the machine or of Balsa could. */
+/**
+ * Changes a value without the node's knowledge, keeping all checksums valid, as a hardware fault or a Balsa bug
+ * could.
+ */
 async function forge(node: TestNode, key: string, value: string): Promise<void> {
   const disk = await NodeDisk.open(node.dataDir)
   const store = new LevelStateStore({

@@ -3,7 +3,7 @@ import { it } from 'node:test'
 import { startDistantCluster } from '../../../bench/distant-cluster.ts'
 import { BalsaClient } from '../../../src/index.ts'
 
-/** Catches nodes that tell clients a way around the relays, to where they really listen. */
+/** Catches nodes that advertise their real listen address, which would let clients bypass the relays. */
 it("a distant cluster has the requested latency to its clients", async () => {
   await using cluster = await startDistantCluster(2, { delayMs: 30, basePort: 25_001, flags: [] })
   await using client = new BalsaClient({ endpoints: [...cluster.endpoints] })
@@ -14,7 +14,7 @@ it("a distant cluster has the requested latency to its clients", async () => {
   )
   const begun = performance.now()
   await client.put('key', 'value')
-  // There and back between the client and the leader, and between the leader and the other node.
+  // One round trip between the client and the leader, and one between the leader and the other node.
   const ms = performance.now() - begun
   assert.ok(ms >= 118, `it took ${ms} ms`)
 })

@@ -20,7 +20,7 @@ describe("the npm etcd client", () => {
 
       const written: string[] = []
       const put = async (i: number): Promise<void> => {
-        // The client leaves it to its user to repeat what may have been done. To put the same again is harmless.
+        // The client leaves retries of ambiguous writes to the caller. Repeating the same put is harmless.
         for (;;) {
           const done = await etcd
             .put(`k${i}`)

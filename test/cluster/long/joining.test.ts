@@ -21,7 +21,7 @@ describe("membership changes", () => {
     await cluster.converged()
     assert.equal((await cluster.client({ nodes: [joined] }).get('k99'))?.text(), 'v99')
 
-    // Two of the four are no majority any more. With n4, three are.
+    // Two of the four are no longer a majority. Three, including n4, are.
     const leader = await cluster.leader()
     const [victim] = cluster.othersThan(leader.id).filter(({ id }) => id !== 'n4')
     await victim!.kill()

@@ -76,7 +76,7 @@ describe('members', () => {
   it("loses nothing when every node is replaced, including the leader", async () => {
     await using cluster = await TestCluster.start()
     const founders = cluster.nodes
-    // A program that has run since then knows the founders only.
+    // A long-running program knows only the founders.
     const client = cluster.client()
     await client.put('a', '1')
     const seen: (string | undefined)[] = []

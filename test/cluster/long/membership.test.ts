@@ -19,7 +19,7 @@ describe("cluster membership", () => {
       )
     }
     await cluster.until('the others to wait for it', () => /waiting for n3/.test(first!.log) || undefined)
-    // Another list makes another cluster, so a status of this one leaves the third node out.
+    // A different list means a different cluster, so this cluster's status omits the third node.
     assert.deepEqual(
       (await cluster.statuses()).map(({ id, term }) => [id, term]),
       [

@@ -22,7 +22,7 @@ describe('SIGSTOP', () => {
     follower!.signal('SIGSTOP')
     const paused = await slowest(200)
     follower!.signal('SIGCONT')
-    // One that waits for the paused follower would wait for as long as it sleeps.
+    // A put that waited for the paused follower would block for the whole pause.
     assert.ok(paused < 100, `nine in ten puts should be quick, but took ${paused} ms`)
     assert.equal((await cluster.leader()).id, leader.id, 'the leader stays')
     await cluster.converged()
@@ -38,7 +38,7 @@ describe('SIGSTOP', () => {
     const others = cluster.client({ nodes: cluster.othersThan(old.id), timeoutMs: 15_000 })
     await others.put('x', 'new')
 
-    // Reads that wait at the door of the old leader when it wakes: it still believes that it leads.
+    // These reads are queued at the old leader when it resumes, still believing that it is the leader.
     const reads = Array.from({ length: 20 }, () =>
       callUnary(old.clientAddress, 'Get', { key: Buffer.from('x') }),
     )

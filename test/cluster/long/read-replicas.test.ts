@@ -29,7 +29,7 @@ it("reads its own writes on followers and a learner, and survives a paused and a
     await writeAndRead(any)
     return (await Promise.all(cluster.nodes.map(getsAt))).every((gets) => gets >= 20)
   })
-  // Each read was served where it arrived: the leader has not had to repeat those of the others.
+  // Each read was served by the node that received it, so the leader did not have to repeat any.
   assert.ok((await getsAt(leader)) < 0.75 * 4 * count)
 
   await any.putMany(Array.from({ length: 20 }, (_, i) => [`scan/${i}`, 'v'] as const))

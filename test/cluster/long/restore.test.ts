@@ -8,7 +8,7 @@ import { TestCluster } from '../../support/cluster.ts'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
 import { letGo } from '../support/etcd3.ts'
 
-/** Follows a key as programs written for etcd do: lists, watches from there, and begins again when the watch fails. */
+/** Tracks a key as etcd clients do: lists, watches from there, and starts over when the watch fails. */
 class Follower {
   readonly #etcd: Etcd3
   value: string | null = null

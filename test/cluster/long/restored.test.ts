@@ -12,16 +12,18 @@ async function command(...words: string[]): Promise<void> {
   assert.equal(exitCode, 0, errors)
 }
 
-/** A program that runs on, whatever becomes of its cluster. It puts `writes/1`, `writes/2` and so on, each once. */
+/**
+ * A program that keeps running whatever happens to its cluster. It puts `writes/1`, `writes/2` and so on, each once.
+ */
 class Program {
   readonly mirror: Mirror
   readonly lock: Lock
-  /** What its mirror and its watches told about `colour`. */
+  /** What its mirror and its watches reported for `colour`. */
   readonly mirrored: string[] = []
   readonly watched: string[] = []
-  /** The codes of the errors with which its watches ended. It began another one each time. */
+  /** The error codes that ended its watches. It started a new watch each time. */
   readonly ends: string[] = []
-  /** What became of each write: `done` or the code of an error. */
+  /** The outcome of each write: `done` or an error code. */
   readonly writes: string[] = []
   watch: Watch
   readonly #client: BalsaClient
@@ -112,7 +114,7 @@ describe('a program that watches, mirrors and writes', { timeout: 180_000 }, () 
     assert.equal(lock.signal.aborted, true)
     await change('blue')
 
-    // All nodes are lost but one, which goes on alone. Another one returns with its old data.
+    // All nodes but one are lost, and that one continues alone. Another returns with its old data.
     const [returning, , survivor] = nodes
     await Promise.all(nodes.map((node) => node.kill()))
     await command('recover', '--data', dataOf(survivor!), '--force-new-cluster', '--yes')
@@ -124,7 +126,7 @@ describe('a program that watches, mirrors and writes', { timeout: 180_000 }, () 
     await program.stop()
     assert.deepEqual(program.mirrored, ['green', 'red', 'blue', 'white'])
     assert.deepEqual(program.ends, ['RESTORED', 'RESTORED', 'ABORTED'])
-    // One write at a time was on its way when a cluster ended. No other failed, and none was repeated.
+    // One write was in flight each time a cluster ended. No other write failed, and none was repeated.
     const failed = writes.slice(0, -1).filter((outcome) => outcome !== 'done')
     assert.ok(failed.length <= 2 && failed.every((code) => code === 'OUTCOME_UNKNOWN'), failed.join())
     const there = new Set<string>()

@@ -4,7 +4,7 @@ import { Relay } from '../../../src/tools/chaos/index.ts'
 import { BalsaClient } from '../../../src/index.ts'
 import { TestCluster } from '../../support/cluster.ts'
 
-/** What a link of 1 Mbit/s carries in more than three seconds: a client gives up a node that is silent for two. */
+/** Takes over three seconds on a 1 Mbit/s link. A client gives up on a node that is silent for two. */
 const VALUE = Buffer.alloc(400 * 1024, 'x')
 
 describe('a client behind a slow link', () => {
@@ -32,7 +32,7 @@ describe('a client behind a slow link', () => {
       assert.equal(got?.value.length, VALUE.length)
       assert.ok(put.revision > got.modRevision)
       const { nodes } = await near.status()
-      // The write, the opening of its session, and a time stamp for each second.
+      // The write, the opening of its session, and one timestamp per second.
       const entries = nodes[0]!.lastIndex! - before.nodes[0]!.lastIndex!
       assert.ok(entries < 12, `${entries} entries`)
       assert.equal((await near.get('other'))?.version, 1)

@@ -5,13 +5,13 @@ import { Writer } from '../support/writer.ts'
 
 const KiB = 1024
 
-/** The log is cut soon, and next to nothing of it is kept. */
+/** Trims the log early, and keeps almost none of it. */
 const FLAGS = { '--checkpoint-interval-ms': '100', '--log-keep-bytes': '16KiB', '--log-tail-bytes': '16KiB' }
 
 const SENDING = /sending a snapshot to (n\d)/
 const IN_FORCE = /replaced the state with a snapshot/
 
-/** Fills the store, `away` being down, until no log goes back to what it has. Resolves to the other follower. */
+/** Fills the store while `away` is down, until no log reaches back to its last entry. */
 async function leaveBehind(cluster: TestCluster, away: TestNode, keys: number): Promise<void> {
   const { lastIndex } = (await cluster.statuses()).find(({ id }) => id === away.id)!
   await away.kill()
@@ -80,7 +80,7 @@ describe("a node that was down while the log was trimmed (§5)", () => {
     away!.start()
     await cluster.until('a snapshot to be sent', () => SENDING.test(leader.log) || undefined)
     await leader.kill()
-    // The one that is left and the one that was away have to agree without it.
+    // The remaining node and the one that was down must converge without the old leader.
     await cluster.converged()
     leader.start()
     await cluster.converged()

@@ -41,7 +41,7 @@ describe('TLS under load', () => {
           (await serialOf(address)) === before ? undefined : true,
         )
       }
-      // A new client, and new connections between nodes, begin with the new certificates.
+      // New clients and new connections between nodes use the new certificates.
       await cluster.client().put(`round ${round}`, 'served')
     }
     await writer.more(100)

@@ -1,4 +1,7 @@
-/** After a node has died, npm's client for etcd keeps timers, also once it is closed. They must not keep the process alive. */
+/**
+ * After a node dies, the npm etcd client leaves timers running even once closed. They must not keep the process
+ * alive.
+ */
 export function letGo(): void {
   for (const name of ['setTimeout', 'setInterval'] as const) {
     const start = globalThis[name]

@@ -1,22 +1,22 @@
 import { spawnSync } from 'node:child_process'
 import type { Surroundings } from '../../support/cluster.ts'
 
-/** What the kernel is made to answer. */
+/** The error that the kernel is made to return. */
 export type InjectedError = 'EIO' | 'ENOSPC'
 
 /** Which system calls fail, and how. */
 export interface Injection {
   readonly call: string
   readonly error: InjectedError
-  /** From the so-manieth on, of those that concern `paths`. */
+  /** The first call to fail, counting only those on `paths`. All later ones fail too. */
   readonly nth: number
-  /** Files and folders, absolute; absent: all. */
+  /** Absolute paths of files and directories. Default: all. */
   readonly paths?: readonly string[]
-  /** Where what was injected is written down. */
+  /** The file in which injected faults are logged. */
   readonly output?: string
 }
 
-/** Runs a node so that its disk fails. One pool thread: strace counts for each thread. */
+/** Runs a node with a failing disk. Uses one pool thread, because strace counts calls per thread. */
 export function injected({ call, error, nth, paths = [], output = '/dev/null' }: Injection): Surroundings {
   const inject = ['-e', `trace=${call}`, '-e', `inject=${call}:error=${error}:when=${nth}+`]
   const where = paths.flatMap((path) => ['-P', path])
@@ -27,7 +27,7 @@ export function injected({ call, error, nth, paths = [], output = '/dev/null' }:
   }
 }
 
-/** Why this machine cannot inject faults; undefined where it can. */
+/** Why this machine cannot inject faults, or undefined if it can. */
 export function injectionObstacle(): string | undefined {
   const probe = spawnSync(
     'strace',

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
 
-/** A small file system in memory, mounted for as long as it is used. */
+/** A small in-memory file system, mounted until disposed. */
 export class SmallDisk implements Disposable {
   readonly path = temporaryFolder()
 
@@ -23,7 +23,7 @@ function mount(args: readonly string[]): void {
   if (status !== 0) throw new Error(`mount ${args.join(' ')}: ${error?.message ?? String(stderr)}`)
 }
 
-/** Why this machine cannot mount a small disk; undefined where it can. */
+/** Why this machine cannot mount a small disk, or undefined if it can. */
 export function smallDiskObstacle(): string | undefined {
   try {
     using disk = new SmallDisk(1)

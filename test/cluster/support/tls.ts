@@ -3,7 +3,7 @@ import type { Flags } from '../../support/cluster.ts'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
 import { Authority, pathsOf, writeFiles } from '../../support/tls/authority.ts'
 
-/** The certificates of a cluster, in a folder of their own. All its nodes share one, which names them all. */
+/** A cluster's certificates, in their own directory. All nodes share one certificate, which names them all. */
 export class ClusterCertificates {
   readonly folder: string
   readonly authority: Authority
@@ -29,19 +29,19 @@ export class ClusterCertificates {
     }
   }
 
-  /** Writes a new certificate for the nodes over the old one. */
+  /** Overwrites the nodes' certificate with a new one. */
   async renew(): Promise<void> {
     await this.write('nodes', ['n1', 'n2', 'n3', '127.0.0.1'])
   }
 
-  /** Writes a certificate, and returns the flags that make a node show it to the others. */
+  /** Writes a certificate, and returns the flags that make a node present it to its peers. */
   async write(name: string, names: readonly string[]): Promise<Flags> {
     const issued = await this.authority.issue(name, { names })
     const { cert, key } = await writeFiles(this.folder, name, issued, this.authority.ca)
     return { '--peer-tls-cert': cert, '--peer-tls-key': key }
   }
 
-  /** The options of a client, with a certificate of its own. */
+  /** TLS options for a client with its own certificate. */
   async client(name: string): Promise<TlsOptions> {
     return { ca: this.authority.ca, ...(await this.authority.issue(name, { use: 'client' })) }
   }

@@ -2,17 +2,14 @@ import { Client, credentials, Metadata, type ServiceError } from '@grpc/grpc-js'
 import { decodeErrorDetail, type ErrorDetail } from '../../../src/wire/error-detail.ts'
 import { loadProtos } from '../../../src/wire/proto.ts'
 
-/** The answer of a unary call: what came back, or the gRPC status with Balsa's detail, where there is one. */
+/** The result of a unary call: the response, or the gRPC status with Balsa's error detail, if any. */
 export type UnaryAnswer =
   | { readonly response: Record<string, unknown> }
   | { readonly status: number; readonly detail: ErrorDetail | undefined }
 
 const packageDefinition = loadProtos()
 
-/**
- * Calls a unary method of `balsa.v1.Kv` as any gRPC client would, by what the .proto says.
- * `metadata` goes with it.
- */
+/** Calls a unary method of `balsa.v1.Kv` with `metadata`, using only the .proto, as any gRPC client would. */
 export async function callUnary(
   address: string,
   method: string,

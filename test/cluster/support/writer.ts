@@ -3,23 +3,23 @@ import { AbortedError, BalsaError, type BalsaClient } from '../../../src/index.t
 import { until } from '../../support/until.ts'
 
 /**
- * A stream of writes, each to a key of its own, that goes on through whatever happens to the cluster. What was
- * acknowledged must be there afterwards, with version 1: applied exactly once.
+ * A stream of writes, each to its own key, that continues whatever happens to the cluster. Every acknowledged write
+ * must be present afterward with version 1, meaning that it was applied exactly once.
  */
 export class Writer {
   readonly #client: BalsaClient
   readonly #prefix: string
   readonly #pauseMs: number
   readonly acknowledged: string[] = []
-  /** Failed, and may have happened all the same. */
+  /** Failed, but may still have been applied. */
   readonly unknown: string[] = []
-  /** Failed for certain. */
+  /** Definitely failed. */
   readonly failed: string[] = []
   readonly #callers: Promise<void>[]
   #stopping = false
   #next = 0
 
-  /** @param options.pauseMs how long each of those in flight rests between two writes; default: not at all */
+  /** @param options.pauseMs how long each concurrent caller pauses between writes; default: no pause */
   constructor(client: BalsaClient, options: { prefix: string; inFlight: number; pauseMs?: number }) {
     this.#client = client
     this.#prefix = options.prefix
@@ -35,13 +35,16 @@ export class Writer {
     })
   }
 
-  /** Lets what is under way end. */
+  /** Waits for in-flight writes to finish. */
   async stop(): Promise<void> {
     this.#stopping = true
     await Promise.all(this.#callers)
   }
 
-  /** Every acknowledged write is there, and was applied once; no write twice; what failed for certain, not at all. */
+  /**
+   * Asserts that acknowledged writes are present, that no write was applied twice, and that definite failures were
+   * not applied.
+   */
   async verify(client: BalsaClient): Promise<void> {
     const { lost, twice, undead } = await this.verdict(client)
     assert.deepEqual(lost, [], 'acknowledged, but not there')
@@ -49,7 +52,7 @@ export class Writer {
     assert.deepEqual(undead, [], 'reported as failed, but applied')
   }
 
-  /** The keys of writes that were acknowledged and are not there, were applied twice, or failed and are there. */
+  /** The keys of writes that were acknowledged but lost, applied twice, or applied despite a definite failure. */
   async verdict(client: BalsaClient): Promise<{ lost: string[]; twice: string[]; undead: string[] }> {
     const versions = new Map<string, number>()
     const all = [...this.acknowledged, ...this.unknown, ...this.failed]
@@ -72,7 +75,7 @@ export class Writer {
         await this.#client.put(key, key)
         this.acknowledged.push(key)
       } catch (error) {
-        // The client is closed: a test that failed left the writer behind, which would spin and hide why.
+        // The client is closed, so a failed test left this writer running. It would spin and hide the real failure.
         if (error instanceof AbortedError) return
         assert.ok(error instanceof BalsaError, String(error))
         ;(error.outcomeUnknown ? this.unknown : this.failed).push(key)

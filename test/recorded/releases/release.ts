@@ -54,10 +54,10 @@ export const COMMAND_LINES = [
   'put',
 ].map((line, i) => `${i + 1}: ${line}`)
 
-/** Fields that come and go with the age of the node. */
+/** Fields whose presence depends on the node's uptime. */
 const TRANSIENT = /\.activity\b/
 
-/** The environment without the settings of whoever runs this. */
+/** The environment without the user's own settings. */
 const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(BALSA|OTEL)_/.test(name)))
 
 /** Runs Node.js, and returns its exit code and output. */

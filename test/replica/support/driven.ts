@@ -39,9 +39,9 @@ const SETTINGS: DriverSettings = {
   maxRequestBytes: 4 * 1024 * 1024,
 }
 
-/** A log in memory whose appends wait until the test lets them through, where it says so. */
+/** An in-memory log whose appends can be held until the test releases them. */
 class GatedLog extends MemoryLogStore {
-  /** What was appended, by append. */
+  /** The writes of each append. */
   readonly appends: (readonly Write[])[] = []
   held = false
   #release: ((error?: Error) => void) | undefined
@@ -68,7 +68,7 @@ class GatedLog extends MemoryLogStore {
   }
 }
 
-/** Disk space as a test says it is. */
+/** A disk space guard that the test controls. */
 class TestGuard {
   readonly alert = true
   lowSpaceBytes: number | undefined
@@ -84,10 +84,10 @@ class TestGuard {
   }
 }
 
-/** A request whose outcome is of no interest. */
+/** A request whose outcome is ignored. */
 export const IGNORED: Pending<unknown> = { succeed() {}, fail() {} }
 
-/** A write and what became of it. */
+/** A write and its outcome. */
 export class RecordedWrite implements PendingWrite, Pending<CommandResult> {
   readonly request = this
   readonly kind = EntryKind.Command
@@ -109,7 +109,7 @@ export class RecordedWrite implements PendingWrite, Pending<CommandResult> {
     this.answers.push(error)
   }
 
-  /** How it failed; undefined where it has no answer yet. Fails where it succeeded, or was answered twice. */
+  /** The error, or undefined if there is no response yet. Throws if the write succeeded or got two responses. */
   get failure(): ErrorDetail | undefined {
     assert.ok(this.answers.length <= 1, 'answered more than once')
     const [answer] = this.answers
@@ -124,12 +124,12 @@ export class RecordedWrite implements PendingWrite, Pending<CommandResult> {
   }
 }
 
-/** A read and what became of it. */
+/** A read and its outcome. */
 export class RecordedRead implements PendingRead {
   readonly body: ReadRequest
   readonly answers: (string | undefined | ErrorDetail)[] = []
 
-  /** @param error what reading the state fails with */
+  /** @param error the error to throw when the state is read */
   constructor(key: string, error?: Error, consistency: ReadRequest['consistency'] = 'linearizable') {
     const get = (): Uint8Array => {
       if (error !== undefined) throw error
@@ -147,18 +147,18 @@ export class RecordedRead implements PendingRead {
     this.answers.push(error)
   }
 
-  /** The code that it failed with. */
+  /** The error code, if the read failed. */
   get code(): string | undefined {
     const [answer] = this.answers
     return typeof answer === 'object' ? answer.code : undefined
   }
 }
 
-/** A driver whose log, state, network and clock are the test's. */
+/** A driver whose log, state, network and clock are controlled by the test. */
 export class Driven {
   readonly clock = new ManualClock()
   readonly log = new GatedLog()
-  /** The lines that the diagnosis has logged. */
+  /** The diagnostic lines logged so far. */
   readonly lines: Record<string, unknown>[] = []
   readonly logger = pino(
     { base: null, timestamp: false },
@@ -168,9 +168,9 @@ export class Driven {
   readonly events = new ReplicaEvents()
   readonly slowLog = new SlowLog(this.logger, this.clock, 20)
   readonly diagnosis: Diagnosis
-  /** What all peers know of the additions to the peer protocol. */
+  /** The peer protocol extensions that all peers support. */
   readonly peerFeatures = new Set([READ_INDEX_FEATURE])
-  /** The revisions that compaction was told to leave for now. */
+  /** The revisions that were temporarily protected from compaction. */
   readonly heldRevisions: number[] = []
   readonly #sent: Message[] = []
   readonly statuses: RoleStatus[] = []
@@ -179,7 +179,7 @@ export class Driven {
   readonly fastWrites: FastWrites
   readonly driver: Driver
   readonly machine: StateMachine
-  /** Where a leader's history is to be compacted to, as a test says it is. */
+  /** The revision to which a leader compacts its history, set by the test. */
   compactTo: number | undefined
   /** The driver's view of disk space, and what peers have reported. */
   readonly guard = new TestGuard()
@@ -271,7 +271,7 @@ export class Driven {
     this.driver.start()
   }
 
-  /** A driver of n1, by default of a cluster of one. */
+  /** Creates a driver for n1, by default in a single-node cluster. */
   static async create(
     voters: readonly NodeId[] = ['n1'],
     settings: Partial<DriverSettings> = {},
@@ -283,7 +283,7 @@ export class Driven {
     return driven
   }
 
-  /** The same, once it leads and has applied its first commit. */
+  /** Like `create`, but waits until the node is leader and has applied its first commit. */
   static async leading(voters?: readonly NodeId[], settings?: Partial<DriverSettings>): Promise<Driven> {
     const driven = await Driven.create(voters, settings)
     for (let i = 0; i < 40 && driven.#raft.view().lastApplied === 0; i++) {
@@ -296,7 +296,7 @@ export class Driven {
     return driven
   }
 
-  /** What n1 has sent since this was asked last. */
+  /** Returns the messages that n1 has sent since the last call. */
   takeSent(): Message[] {
     return this.#sent.splice(0)
   }
@@ -306,13 +306,13 @@ export class Driven {
     await this.clock.settle()
   }
 
-  /** Another node leads a later term. */
+  /** Makes another node the leader in a later term. */
   async depose(): Promise<void> {
     const term = this.driver.status.term + 1
     await this.receive({ type: 'heartbeat', from: 'n2', to: 'n1', term, leaderCommit: 0, readContext: 0 })
   }
 
-  /** n2 grants and takes whatever n1 sends. */
+  /** Has n2 grant and accept everything that n1 sends. */
   async agree(first = this.takeSent()): Promise<void> {
     for (let sent = first; sent.length > 0; sent = this.takeSent()) {
       for (const message of sent) {

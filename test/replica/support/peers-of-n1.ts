@@ -16,19 +16,19 @@ export const ELECTION_MS = 1000
 export const REPLY = { from: 'n2', to: 'n1', term: 1, granted: true } as const
 export const PROMISE: readonly Message[] = [{ ...REPLY, type: 'voteReply' }]
 
-/** The starts of a directory whose log grows by ten batches between them: `randoms` has a number for each. */
+/** The starts of a directory whose log grows by ten batches between starts. `randoms` has one number per start. */
 export function starts(...randoms: number[]): Start[] {
   return randoms.map((random, i) => ({ count: i + 1, random, logBatch: 10 * i + 1 }))
 }
 
-/** n2, as it says Hello. */
+/** Peer n2, as described by its Hello. */
 export function n2(incarnation: number, own: readonly Start[] = [], inMajority = false): Peer {
   const features = [TRANSFER_FEATURE]
   const greeting = { starts: own, inMajority, isNew: false, featureLevel: 1 }
   return { id: 'n2', incarnation, clientAddress: '', features, ...greeting }
 }
 
-/** The peers of n1, which remembers what it is told and takes a turn of the event loop for it. */
+/** The peers of n1. Persisting peer information takes one event loop turn. */
 export class Fixture {
   readonly clock = new ManualClock()
   readonly disk = new MemoryDisk()
@@ -36,7 +36,7 @@ export class Fixture {
   readonly failures: unknown[] = []
   readonly logged: string[] = []
   isNew = false
-  /** The nodes to which n1 keeps streams, once that has changed. */
+  /** The nodes that n1 keeps streams to, as of the last change. */
   followed: readonly string[] = []
   /** What n1 has applied. */
   readonly machine = { featureLevel: 0 }
@@ -51,7 +51,7 @@ export class Fixture {
     return fixture
   }
 
-  /** n1 starts on what it remembers. */
+  /** Restarts n1 from its persisted state. */
   async restart(): Promise<void> {
     this.peers = new Peers(this.members, ELECTION_MS, {
       standing: { connected() {}, leaderChanged() {}, rejected() {} },
@@ -76,14 +76,14 @@ export class Fixture {
     await this.peers.begin(1)
   }
 
-  /** n2 is admitted and connected. */
+  /** Admits and connects n2. */
   async meet(own: readonly Start[]): Promise<void> {
     assert.equal(await this.peers.admit(n2(7, own)), undefined)
     this.peers.connected(n2(7, own))
     await this.hear(own.at(-1)!.logBatch)
   }
 
-  /** n2 takes part. */
+  /** Makes n2 participate. */
   async hear(logBatch: number): Promise<void> {
     this.peers.heard('n2', PROMISE, logBatch, () => {})
     await this.clock.settle()

@@ -9,10 +9,9 @@ import { frame, framesOf, MemorySocket, REQUEST, settings, turn, uint32, type Fr
 
 const RESPONSE = encodeHeaders([[':status', '200']])
 
-/** Listens to nothing. */
 const DEAF: StreamListener = { headers() {}, data() {}, ended() {}, closed() {} }
 
-/** The client's side of a connection, whose server the test plays. */
+/** The client side of a connection. The test acts as the server. */
 class Dialed {
   readonly socket = new MemorySocket()
   readonly connection: Connection
@@ -29,7 +28,7 @@ class Dialed {
     this.connection.receive(frame(FrameType.Settings, 0, 0, settings(...pairs)))
   }
 
-  /** What it has written, without the preface and what concerns the whole connection. */
+  /** The frames written, without the preface and connection-level frames. */
   get frames(): Frame[] {
     return framesOf(this.socket.written.subarray(PREFACE.length)).filter(({ stream }) => stream > 0)
   }
@@ -73,7 +72,7 @@ describe("an HTTP/2 client connection", () => {
     for (let i = 0; i < 20; i++) long.data(new Uint8Array(5), new Uint8Array(16_000))
     await turn()
     client.request()
-    // There is room again for a few headers, and nobody was told.
+    // There is room for a few headers again, but no drain event was emitted.
     for (let i = 0; i < 4; i++) client.socket.takeOne()
     client.request()
     await turn()

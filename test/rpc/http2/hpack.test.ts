@@ -127,11 +127,11 @@ describe('HPACK', () => {
       ['823fe101', /size update after a field/],
       ['3fe21f', /exceeds the limit/],
       [`3f${'ff'.repeat(5)}00`, /integer overflow/],
-      // Beyond 146 bytes of nothing the next digit would count infinitely much.
+      // After 146 bytes of zeros, the next digit's weight would be infinite.
       [`3f${'80'.repeat(200)}00`, /integer overflow/],
       [`ff${'80'.repeat(200)}00`, /integer overflow/],
       [`007f${'80'.repeat(200)}00`, /integer overflow/],
-      // Huffman: the end of a string as a character, padding of eight bits, and of zeros.
+      // Huffman: the end-of-string symbol as a character, eight bits of padding, and zero padding.
       ['000161 84ffffffff', /invalid Huffman encoding/],
       ['000161 821fff', /invalid Huffman encoding/],
       ['000161 8118', /invalid Huffman encoding/],

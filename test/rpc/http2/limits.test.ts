@@ -12,7 +12,7 @@ import { Accepted, codeName, frame, GREETING, REQUEST, settings, turn, uint32 } 
 
 const { Continuation, Data, GoAway, Headers, Ping, Priority, RstStream, WindowUpdate } = FrameType
 
-/** A server with lowered limits, which has been greeted. */
+/** A server with lowered limits that has received the client preface. */
 function server(lowered: Partial<ConnectionLimits>, more = {}): Accepted {
   const accepted = new Accepted({ limits: { ...CONNECTION_LIMITS, ...lowered }, ...more })
   accepted.receive(GREETING)
@@ -41,7 +41,7 @@ describe("an HTTP/2 server", () => {
     const accepted = server({ headerBytes: 1000 })
     const kept = Buffer.from('\x40\x01x\x011', 'latin1')
     accepted.receive(request(1, blockOf(1000)), request(3, Buffer.concat([blockOf(1001), kept])))
-    // What the cut headers have put into the dynamic table is there.
+    // Entries that the truncated headers added to the dynamic table are still there.
     accepted.receive(request(5, Buffer.concat([REQUEST, Buffer.of(0x80 | 62)])))
     assert.deepEqual(
       accepted.streams.map(({ request }) => [request.isCut, request.get(':path'), request.get('x')?.length]),
@@ -210,14 +210,14 @@ it("sends the reason for a disconnect, even while the client keeps sending", asy
 describe('data that is never read', () => {
   const piece = Buffer.alloc(16_000, 'x')
 
-  /** Begins a stream that is paused, and sends `pieces` on it. */
+  /** Opens a paused stream and sends `pieces` chunks on it. */
   function unread(accepted: Accepted, id: number, pieces: number): void {
     accepted.receive(request(id))
     accepted.streams.at(-1)!.stream.pause()
     for (let i = 0; i < pieces; i++) accepted.receive(frame(Data, 0, id, piece))
   }
 
-  /** The streams for which the server has opened a window again. 0 is the connection. */
+  /** The streams for which the server has sent a window update. 0 is the connection. */
   function opened(accepted: Accepted): ReadonlySet<number> {
     const updates = accepted.socket.frames.filter(({ type }) => type === WindowUpdate)
     return new Set(updates.map(({ stream }) => stream))
@@ -244,7 +244,7 @@ describe('data that is never read', () => {
     assert.deepEqual(closed(), [[], ['closed 11'], []])
     for (const { stream } of accepted.streams) stream.resume()
     await turn()
-    // What was read makes room again.
+    // Reading data frees up room.
     unread(accepted, 7, 4)
     assert.equal(accepted.goodbye, undefined)
     assert.deepEqual(closed()[3], [])
@@ -265,7 +265,7 @@ describe("a repeated header block", () => {
     assert.equal(second!.request, first!.request)
     accepted.receive(request(7, Buffer.concat([REQUEST, keep('2')])), request(9, block))
     assert.equal(accepted.streams[4]!.request.get('x'), '2')
-    // A table that was emptied knows no such field.
+    // The emptied table has no such field.
     accepted.receive(request(11, Buffer.concat([Buffer.of(0x20), REQUEST])), request(13, block))
     assert.match(accepted.goodbye!, /^CompressionError: .*invalid field index 62/)
   })

@@ -22,7 +22,7 @@ const [key, cert] = ['key', 'cert'].map((name) =>
 )
 const closing: (() => void)[] = []
 
-/** Names and values of any length and kind, some of them again and again. */
+/** Names and values of varied length and content, some of them repeated. */
 function oddHeaders(round: number): Record<string, string> {
   return {
     [`x-${round % 7}`]: 'é~ \t!"'.repeat(round % 13) + '.',
@@ -32,7 +32,7 @@ function oddHeaders(round: number): Record<string, string> {
   }
 }
 
-/** Our server: answers with the same odd headers, the data that came, and trailers. */
+/** Our server: responds with the same unusual headers, the request data, and trailers. */
 function echo(stream: Http2Stream, request: Headers): StreamListener {
   const odd = request.fields.filter(([name]) => /^([xy]-|cookie)/.test(name))
   stream.headers(encodeHeaders([[':status', '200'], ...odd]), false)
@@ -55,7 +55,7 @@ async function listen(server: Server): Promise<number> {
   return (server.address() as AddressInfo).port
 }
 
-/** Asks Node's client, and compares what comes back. */
+/** Sends a request with Node's client, and checks the response. */
 async function ask(session: ClientHttp2Session, round: number, bytes: number): Promise<void> {
   const odd = oddHeaders(round)
   const stream = session.request({ ':method': 'POST', ':path': '/', ...odd })
@@ -71,7 +71,7 @@ async function ask(session: ClientHttp2Session, round: number, bytes: number): P
   assert.ok(Buffer.concat(chunks).equals(body))
 }
 
-/** Asks by our client, and resolves to what was heard. */
+/** Sends a request with our client, and resolves to the response. */
 function askByOurs(
   connection: Connection,
   fields: Field[],

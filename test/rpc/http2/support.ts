@@ -5,7 +5,7 @@ import type { Headers } from '../../../src/rpc/http2/headers.ts'
 import { encodeHeaders } from '../../../src/rpc/http2/hpack.ts'
 import type { Http2Stream, StreamListener } from '../../../src/rpc/http2/stream.ts'
 
-/** A frame as the other side has written it. */
+/** A frame as written by the other side. */
 export interface Frame {
   readonly type: number
   readonly flags: number
@@ -13,7 +13,7 @@ export interface Frame {
   readonly payload: Buffer
 }
 
-/** Writes a frame. */
+/** Encodes a frame. */
 export function frame(
   type: number,
   flags: number,
@@ -28,7 +28,7 @@ export function frame(
   return Buffer.concat([head, payload])
 }
 
-/** Cuts bytes into frames. What is left at the end has to be a whole one, too. */
+/** Splits bytes into frames. Throws if the last frame is incomplete. */
 export function framesOf(bytes: Buffer): Frame[] {
   const frames: Frame[] = []
   for (let at = 0; at < bytes.length;) {
@@ -41,7 +41,7 @@ export function framesOf(bytes: Buffer): Frame[] {
   return frames
 }
 
-/** Numbers of four bytes. */
+/** Encodes 32-bit integers. */
 export function uint32(...values: number[]): Buffer {
   const bytes = Buffer.alloc(4 * values.length)
   for (const [at, value] of values.entries()) bytes.writeUInt32BE(value, 4 * at)
@@ -60,10 +60,10 @@ export const REQUEST: Buffer = encodeHeaders([
   [':path', '/service/method'],
 ])
 
-/** What a client says first. */
+/** The first bytes that a client sends. */
 export const GREETING: Buffer = Buffer.concat([PREFACE, frame(FrameType.Settings, 0, 0)])
 
-/** A socket without a network. It keeps what is written to it; while it is `stuck`, the other side takes nothing. */
+/** An in-memory socket that records writes. While it is `stuck`, the other side reads nothing. */
 export class MemorySocket extends Duplex {
   readonly #written: Buffer[] = []
   #stuck: (() => void) | undefined
@@ -78,14 +78,14 @@ export class MemorySocket extends Duplex {
     return framesOf(this.written)
   }
 
-  /** While it is stuck: the other side takes one write. */
+  /** Lets the other side read one write while the socket is stuck. */
   takeOne(): void {
     const done = this.#stuck
     this.#stuck = undefined
     done?.()
   }
 
-  /** The other side takes everything again. */
+  /** Lets the other side read everything again. */
   unstick(): void {
     this.stuck = false
     this.takeOne()
@@ -100,7 +100,7 @@ export class MemorySocket extends Duplex {
   }
 }
 
-/** What one side heard of a stream. */
+/** Records the events on one side of a stream. */
 export class Heard implements StreamListener {
   readonly events: string[] = []
 
@@ -108,7 +108,7 @@ export class Heard implements StreamListener {
     this.events.push(`headers ${headers.fields.join()}`)
   }
 
-  /** Data that comes one after the other is one event: how it was cut is not to be heard. */
+  /** Merges consecutive data into one event, so that chunk boundaries do not matter. */
   data(bytes: Buffer, from: number, to: number): void {
     const text = bytes.toString('latin1', from, to)
     if (this.events.at(-1)?.startsWith('data ')) this.events.push(this.events.pop() + text)
@@ -124,7 +124,7 @@ export class Heard implements StreamListener {
   }
 }
 
-/** What the server heard of a stream, and how it began. */
+/** A stream's request and events, as seen by the server. */
 export class Requested extends Heard {
   readonly stream: Http2Stream
   readonly request: Headers
@@ -136,13 +136,13 @@ export class Requested extends Heard {
   }
 }
 
-/** The server's side of a connection, which the test writes to by hand. */
+/** The server side of a connection, which the test writes to directly. */
 export class Accepted {
   readonly socket = new MemorySocket()
   readonly streams: Requested[] = []
   readonly connection: Connection
 
-  /** @param heard is told of each request as it begins */
+  /** @param onRequest called as each request starts */
   constructor(options: ConnectionOptions = {}, heard?: (heard: Requested) => void) {
     const listener = {
       closed: () => {},
@@ -160,12 +160,12 @@ export class Accepted {
     return this.connection.isClosed
   }
 
-  /** Takes bytes as if they came from the socket. */
+  /** Feeds in bytes as if they came from the socket. */
   receive(...pieces: Uint8Array[]): void {
     this.connection.receive(Buffer.concat(pieces))
   }
 
-  /** Why the connection ended, as the other side is told: the name of the code, and words. Undefined if it goes on. */
+  /** The error code name and message sent in GOAWAY. Undefined while the connection is open. */
   get goodbye(): string | undefined {
     const last = this.socket.frames.find(({ type }) => type === FrameType.GoAway)
     if (last === undefined) return undefined
@@ -178,7 +178,7 @@ export function codeName(code: number): string {
   return Object.entries(ErrorCode).find(([, value]) => value === code)?.[0] ?? String(code)
 }
 
-/** Lets everything happen that is due in this turn of the event loop. */
+/** Runs everything that is due in this turn of the event loop. */
 export function turn(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve))
 }

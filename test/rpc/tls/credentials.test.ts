@@ -31,7 +31,7 @@ describe("a port's certificates", () => {
     return { files, credentials: await Credentials.load({ flags: '--tls', ...files }, { clock, logger }) }
   }
 
-  /** Lets the files be checked once. */
+  /** Triggers one check of the files. */
   async function check(): Promise<void> {
     clock.pass(1000)
     await until('the end of the check', () => clock.timerCount > 0)
@@ -48,7 +48,7 @@ describe("a port's certificates", () => {
     const { cert, key } = await authority.issue('new')
     await check()
     await writeFile(files.cert, cert)
-    // The new certificate does not fit the old key. It must not be tried before the key has come, too.
+    // The new certificate does not match the old key. It must not be tried until the new key is there too.
     await check()
     await writeFile(files.key, key)
     await check()

@@ -16,7 +16,7 @@ import { Authority, writeFiles, type Pair } from '../../support/tls/authority.ts
 import { until } from '../../support/until.ts'
 import { closeAll, closeLater, dial, testServer } from '../support.ts'
 
-/** Answers a stream with the name of the client, and leaves it open. */
+/** Responds with the client's name, and leaves the stream open. */
 function greet(stream: IncomingStream): void {
   stream.hear({ message() {}, ended() {}, closed() {} })
   stream.send(Buffer.from(`${stream.peerName}`))
@@ -60,7 +60,7 @@ describe("a certificate revocation list", () => {
     return `127.0.0.1:${await listening.listen('127.0.0.1', 0)}`
   }
 
-  /** Opens a stream. Resolves to its ear when there is an answer, or when it is refused. */
+  /** Opens a stream. Resolves to its listener once it gets a response or is refused. */
   async function greeted(address: string, tls: DialTls) {
     const { ear } = dial(address, { tls })
     await ear.until(() => ear.messages.length + ear.ends.length > 0)
@@ -73,7 +73,7 @@ describe("a certificate revocation list", () => {
     return typeof end === 'object' ? end.details : messages.join()
   }
 
-  /** Lets the files be checked until a change has been taken up. */
+  /** Triggers file checks until a change is picked up. */
   async function check(): Promise<void> {
     const { timerCount } = clock
     for (let i = 0; i < 2; i++) {
@@ -121,7 +121,7 @@ describe("a certificate revocation list", () => {
       /the revocation list has expired/,
     )
     assert.match(credentials.warning!, /^the revocation list in --tls-crl, without which all .* rejected, expired on/)
-    // A list that is made every day has a few hours left at any time. That is no reason to warn.
+    // A list that is reissued daily always has only hours left, which is no reason to warn.
     assert.equal((await load('daily', await authority.list([], 0.9))).credentials.warning, undefined)
     const soon = await load('soon', await authority.list([], 0.005))
     assert.match(soon.credentials.warning!, /^the revocation list in --tls-crl, .* expires on .*, in 0 days: renew it$/)
@@ -153,7 +153,7 @@ describe("a certificate revocation list", () => {
     const isIn = ({ cert }: Pair): boolean => list!.has(new X509Certificate(cert))
     assert.ok(revoked.every(isIn) && !good.some(isIn))
     assert.ok(Math.abs(list!.expiresAt - Date.now() - 10 * 24 * 3_600_000) < 60_000)
-    // Another authority may have given the same serial number.
+    // Another CA may have issued the same serial number.
     const [foreign] = RevocationList.allIn(await (await Authority.create()).list(revoked))
     assert.equal(foreign!.has(new X509Certificate(revoked[0]!.cert)), false)
     const bytes = list!.pem.replaceAll(/-----.*?-----|\s/g, '')

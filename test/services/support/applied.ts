@@ -1,7 +1,7 @@
 import { AppliedLog } from '../../../src/replica/applied-log.ts'
 import type { StateMachine } from '../../../src/kv/types.ts'
 
-/** The log of a node that has applied as much as the test says. */
+/** A node's log, with an applied index that the test controls. */
 export class TestLog extends AppliedLog {
   readonly #machine: { applied: { index: number } }
 
@@ -11,7 +11,7 @@ export class TestLog extends AppliedLog {
     this.#machine = machine
   }
 
-  /** Somebody waits for an entry. */
+  /** Whether something is waiting for an entry. */
   isAwaited = false
 
   override whenReached(upTo: number, run: () => void): () => void {

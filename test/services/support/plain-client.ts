@@ -12,7 +12,7 @@ import { protoPath } from 'grpc-health-check'
 
 const OPTIONS = { longs: Number, enums: String, defaults: true } as const
 
-/** A client that knows nothing but the service's definition, as any gRPC client in any language. */
+/** A client that knows only the service definition, like a gRPC client in any language. */
 export class PlainClient {
   readonly #client: Client & Record<string, unknown>
   readonly #metadata = new Metadata()
@@ -69,7 +69,7 @@ export class PlainClient {
   }
 }
 
-/** Asks a node for its health as orchestrators do. */
+/** Creates a client that checks a node's health as orchestrators do. */
 export function healthClient(address: string): PlainClient {
   return new PlainClient(address, loadSync(protoPath, OPTIONS), 'grpc.health.v1.Health')
 }

@@ -6,7 +6,7 @@ import { changeRightsRequest, issueTokenRequest } from '../../../src/wire/unary/
 import * as sessions from '../../../src/wire/unary/sessions.ts'
 import * as writes from '../../../src/wire/unary/writes.ts'
 
-/** What a request needs: nothing but a user, rights on the keys `a/…`, or the role root. */
+/** What a request requires: any user, permissions on the keys `a/…`, or the root role. */
 export type Need = 'user' | 'read' | 'write' | 'read and write' | 'root'
 
 const bytes = (text: string): Uint8Array => Buffer.from(text)
@@ -17,7 +17,7 @@ const part = { from: bytes('a/'), to: bytes('a0') }
 /** A lease with a key that only root may write. */
 export const LEASE = 77n
 
-/** A request to each method of the store. Those that read what they change need both rights. */
+/** A request for each store method. Those that read what they change need both permissions. */
 export const REQUESTS: Readonly<
   Record<Exclude<keyof typeof kvMethods, 'Exchange' | 'Watch'>, readonly [Need, Uint8Array][]>
 > = {
@@ -85,7 +85,7 @@ export const REQUESTS: Readonly<
     ['read and write', transaction({ then: [{ type: 'put', key, value, previous: true }] })],
     ['read', transaction({ then: [{ type: 'range', ...WHOLE_RANGE, ...part }] })],
     ['root', transaction({ then: [{ type: 'range', ...WHOLE_RANGE, ...part, to: undefined }] })],
-    // Also the way that is not taken.
+    // The branch that is not taken counts too.
     [
       'root',
       transaction({ otherwise: [{ type: 'delete', from: bytes('b'), to: bytes('c'), previous: false }] }),

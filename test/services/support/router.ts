@@ -13,7 +13,7 @@ export const LIMITS = { maxKeyBytes: 100, maxValueBytes: 1 << 20, maxRequestByte
 
 export const CLUSTER = Buffer.from('cluster')
 
-/** A node around a router. By default it is n1, has no users, and knows no leader and no other node. */
+/** The node that hosts a router. By default it is n1, has no users, and knows no leader or other node. */
 export interface NodeParts extends Partial<Omit<RouterParts, 'replica'>> {
   readonly id?: string
   readonly store?: Pick<Store, 'read'> | Pick<Store, 'write'>
@@ -29,7 +29,7 @@ function observerOf(id: string, clock: Clock): RequestObserver {
   return new RequestObserver({ id, clock, log, diagnosis: { batchOf: () => undefined } })
 }
 
-/** The parts that the router and the streams of a node need. */
+/** Builds the dependencies of a node's router and streams. */
 export function hostOf(parts: NodeParts): ClientHost & { readonly router: Router } {
   const {
     id = 'n1',

@@ -17,7 +17,7 @@ import { readEtcdSnapshot } from '../../../src/storage/etcd-snapshot/reading.ts'
 import { EtcdSnapshotWriter } from '../../../src/storage/etcd-snapshot/writer.ts'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
 
-/** Makes a row of `REVISION KEY VALUE`. Without a value, it is a deletion. */
+/** Builds a row from `REVISION KEY VALUE`. Without a value, it is a deletion. */
 function rowOf(change: string, number: number): StateChange {
   const revision = Number.parseInt(change)
   const [, key, value] = change.split(' ').map((word) => Buffer.from(word))
@@ -27,7 +27,7 @@ function rowOf(change: string, number: number): StateChange {
   return [numberedKey(Prefix.Row, number), row]
 }
 
-/** Writes a snapshot, and reads it again. */
+/** Writes a snapshot and reads it back. */
 async function written(changes: readonly string[], state: Partial<Meta>): Promise<object> {
   const directory = temporaryFolder()
   await using writer = new EtcdSnapshotWriter({

@@ -16,11 +16,11 @@ export interface CertificateOptions {
   readonly names?: readonly string[]
   /** The number of days until it expires; negative for one that has expired. Default: 365. */
   readonly days?: number
-  /** `client`: not good for servers. Default: for both. */
+  /** `client`: not valid for servers. Default: `both`. */
   readonly use?: 'client' | 'both'
 }
 
-/** An authority for tests: that of `balsa certs`, with keys and files in memory. */
+/** A test CA: the one behind `balsa certs`, with keys and files in memory. */
 export class Authority {
   /** Its own certificate, in PEM form. */
   readonly ca: string
@@ -46,20 +46,23 @@ export class Authority {
     return { cert, key: key.export({ type: 'pkcs8', format: 'pem' }).toString() }
   }
 
-  /** Makes a list of revoked certificates. @param days until it expires; negative for one that has expired */
+  /**
+   * Creates a certificate revocation list.
+   * @param days days until it expires; negative for an expired list
+   */
   list(revoked: readonly Pair[], days = 100): Promise<string> {
     const certificates = revoked.map(({ cert }) => cert)
     return this.#issuer.revoke(undefined, certificates, inDays(days))
   }
 }
 
-/** The paths of a certificate, its key and its authority. */
+/** The paths of a certificate, its key and its CA certificate. */
 export function pathsOf(folder: string, name: string): Record<'cert' | 'key' | 'ca', string> {
   const pathOf = (what: string): string => join(folder, `${name}-${what}.pem`)
   return { cert: pathOf('cert'), key: pathOf('key'), ca: pathOf('ca') }
 }
 
-/** Writes a certificate, its key and an authority's certificate to a folder. Returns their paths. */
+/** Writes a certificate, its key and a CA certificate to a directory. Returns their paths. */
 export async function writeFiles(
   folder: string,
   name: string,

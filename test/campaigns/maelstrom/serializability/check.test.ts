@@ -7,14 +7,14 @@ import type { Operation, Transaction } from '../../../../campaigns/maelstrom/ser
 const r = (key: number, ...list: number[]): Operation => ['r', key, list]
 const append = (key: number, value: number): Operation => ['append', key, value]
 
-/** Transactions that all ran at the same time. */
+/** Transactions that all ran concurrently. */
 function together(...all: readonly (readonly Operation[])[]): Transaction[] {
   return all.map((operations, place) => ({
     ...{ client: `c${place}`, operations, outcome: 'ok', call: 0, return: 1 },
   }))
 }
 
-/** Transactions that ran one after the other. */
+/** Transactions that ran sequentially. */
 function inTurn(...all: readonly (readonly Operation[])[]): Transaction[] {
   return together(...all).map((each, place) => ({ ...each, call: 2 * place, return: 2 * place + 1 }))
 }
@@ -81,7 +81,7 @@ describe("the list transaction checker", () => {
   })
 })
 
-/** What a random transaction does to each key, and how long it takes before and after its moment. */
+/** What a random transaction does to each key, and how long it runs before and after it takes effect. */
 const plans = (most: number): fc.Arbitrary<readonly Plan[]> =>
   fc.array(
     fc.record({
@@ -127,7 +127,7 @@ function serial(all: readonly Plan[]): Transaction[] {
   })
 }
 
-/** Ways to make a read wrong. */
+/** Mutations that make a read incorrect. */
 const MISTAKES: readonly ((list: readonly number[]) => readonly number[])[] = [
   (list) => list.slice(0, -1),
   (list) => list.toReversed(),
